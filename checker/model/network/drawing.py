@@ -29,7 +29,8 @@ from malachi_model.checker.model.network.actions import (
 )
 from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.service import CLIENTS, MOST_MESSAGES, Serve, Service
+from malachi_model.checker.model.network.rounds import MOST_MESSAGES
+from malachi_model.checker.model.network.service import CLIENTS, Serve, Service
 from malachi_model.checker.model.network.victims import Victims
 from malachi_model.reference.target.messages import (
     CheckHealth,

@@ -36,7 +36,8 @@ from malachi_model.checker.model.network.actions import (
 )
 from malachi_model.checker.model.network.mixes import FAULTS, Dice, Mix, kinds_for
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.service import ROUND_MS, Serve, Service
+from malachi_model.checker.model.network.rounds import ROUND_MS
+from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.traffic import Link, Traffic
 from malachi_model.checker.model.network.victims import Victims
 from malachi_model.checker.model.network.workload import KINDS, SHORT_BATCHES

@@ -1,7 +1,11 @@
-"""The promises of service: what has to happen once the faults have ended.
+"""The liveness invariants: what has to be true some rounds after the faults have ended.
 
-Each function returns the harm in words, or None if its promise is kept. `service` says when each is
-due.
+Each function returns a description of the violation, or None if its invariant holds. `service`
+plays the rounds, and calls each function at its deadline.
+
+An invariant describes the result that users can expect, and never the steps that a role should have
+taken. For example, `healing_finishes` does not ask which move a coordinator would choose. It only
+asks whether a copy is still missing, or whether any move is left that would improve a segment.
 """
 
 from collections.abc import Iterator
@@ -24,23 +28,28 @@ from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
 
 
 class Backlog(NamedTuple):
-    """The segments that the coordinators have had time for, and the lasting facts."""
+    """The work that the coordinators had before them when their deadline began to run.
+
+    Producers may go on writing, so the cluster as a whole is never finished. Only what existed at
+    that moment has to be.
+    """
 
     segments: frozenset[SegmentId]
     live: frozenset[Broker]
     now: int
     promised: Map[RangeId, int]
+    """For each range, the end of the records that had been acknowledged."""
 
 
 class Answered(NamedTuple):
-    """A request that was made while service was due, some rounds later."""
+    """A request that has to succeed, after its client has waited long enough for the reply."""
 
     call: Call
     live: frozenset[Broker]
 
 
 class Starved(NamedTuple):
-    """The last of some consumes from one cursor, on links that carry only so much."""
+    """A consumer's last attempt to get a page, on links that carry `capacity` messages a tick."""
 
     call: Call
     capacity: int
@@ -57,6 +66,7 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
     if is_unavailable(call.result):
         return f"{name} is answered with unavailable"
     if any(isinstance(each, InsufficientDomains) for each in results_in(call.result)):
+        # The topic may have been rebound meanwhile, and any of its policies justifies the refusal.
         policies = [truth.policy_of(listing.topic) for listing in truth.during(call)]
         if all(
             min(truth.settings.replicas, truth.domains(live & truth.in_service(), policy))
@@ -83,7 +93,7 @@ def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
     provided that a suitable broker is available.
     """
     serving = backlog.live & truth.in_service()
-    for segment in _listed(truth, backlog):
+    for segment in _segments_of(truth, backlog):
         name = segment_name(segment.id)
         for disk in segment.replicas:
             if disk.broker in serving and truth.needs_healing(disk, segment):
@@ -91,7 +101,7 @@ def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
                     return f"{name} still lists a lost disk or a damaged copy at {disk.broker}"
                 return f"{disk.broker} still has a short copy of {name}"
         for old, spare in _better_places(truth, segment, serving):
-            if old not in truth.retired:
+            if old not in truth.retired:  # the next invariant reports those
                 return f"{name} still lists {old}, though {spare} would be a better choice"
     return None
 
@@ -102,7 +112,7 @@ def a_retired_broker_is_drained(truth: Truth, backlog: Backlog) -> str | None:
     """
     if not truth.retired:
         return None
-    for segment in _listed(truth, backlog):
+    for segment in _segments_of(truth, backlog):
         for old, spare in _better_places(truth, segment, backlog.live & truth.in_service()):
             if old in truth.retired:
                 name = segment_name(segment.id)
@@ -113,13 +123,14 @@ def a_retired_broker_is_drained(truth: Truth, backlog: Backlog) -> str | None:
 def _better_places(
     truth: Truth, segment: Segment, serving: frozenset[Broker]
 ) -> Iterator[tuple[Broker, Broker]]:
-    """Yield each listed broker with each spare that should have taken its place."""
+    """Yield each broker of a replica set with each spare that would be better in its place."""
     policy = truth.policy_of(truth.topic(segment.id.range_id.topic))
     listed = {disk.broker for disk in segment.replicas}
     for spare in sorted(serving - listed):
         before = truth.domains(listed, policy)
         for old in sorted(listed):
             after = truth.domains(listed - {old} | {spare}, policy)
+            # A hard policy may leave a copy on a dead broker rather than give up a domain.
             is_allowed = after >= min(before, policy.min_domains or 0)
             if after > before or (old not in serving and is_allowed):
                 yield old, spare
@@ -129,7 +140,7 @@ def each_copy_of_a_head_catches_up(truth: Truth, backlog: Backlog) -> str | None
     """[TGT-52, TGT-47] If a live replica of an active segment lacks an acknowledged record, then
     either the replica catches up or the segment is sealed.
     """
-    for head in _listed(truth, backlog):
+    for head in _segments_of(truth, backlog):
         if head.seal is not None:
             continue
         end = backlog.promised.get(head.id.range_id, 0)
@@ -151,12 +162,14 @@ def health_says_yes_once_all_is_healed(truth: Truth, answered: Answered) -> str 
 
 
 def is_healed(truth: Truth, live: frozenset[Broker]) -> bool:
-    """Whether the brokers in service all run, and have all listed copies, sound and whole."""
+    """Whether the brokers in service all run, and every replica has an intact, complete copy."""
     serving = truth.in_service()
-    return serving <= live and all(_is_sound(truth, each, serving) for each in truth.listed())
+    return serving <= live and all(
+        _is_fully_replicated(truth, each, serving) for each in truth.listed()
+    )
 
 
-def _is_sound(truth: Truth, segment: Segment, brokers: frozenset[Broker]) -> bool:
+def _is_fully_replicated(truth: Truth, segment: Segment, brokers: frozenset[Broker]) -> bool:
     """Whether each listed copy of a segment is at one of these brokers, and needs no healing."""
     return all(
         disk.broker in brokers and not truth.needs_healing(disk, segment)
@@ -168,16 +181,16 @@ def every_head_is_closed_in_time(truth: Truth, backlog: Backlog) -> str | None:
     """[TGT-47] An active segment gets sealed if it is full or old, if its primary is dead, or if
     its range is retired.
     """
-    for segment in _listed(truth, backlog):
+    for segment in _segments_of(truth, backlog):
         if segment.seal is None and (
-            _is_due_to_roll(truth, segment, backlog.now)
-            or segment.primary.broker not in backlog.live
+            _should_roll(truth, segment, backlog.now) or segment.primary.broker not in backlog.live
         ):
             return f"{segment_name(segment.id)} is still active"
     return None
 
 
-def _is_due_to_roll(truth: Truth, head: Segment, now: int) -> bool:
+def _should_roll(truth: Truth, head: Segment, now: int) -> bool:
+    """Whether a segment is full or old, or its range is retired."""
     settings, range_id = truth.settings, head.id.range_id
     max_age = settings.segment_max_age_ms
     return (
@@ -191,12 +204,13 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
     """[TGT-50] The oldest sealed segment of a range expires if it exceeds a retention limit or if
     its topic was deleted.
     """
-    for segment in _listed(truth, backlog):
+    for segment in _segments_of(truth, backlog):
         range_id = segment.id.range_id
         topic, segments = truth.topic(range_id.topic), truth.log(range_id).segments
         if segment.seal is None or segment is not segments[0]:
             continue
         limits = truth.policy_of(topic).retention
+        # A segment that producers have added since may be too new for a coordinator to know.
         size = sum(each.seal.size for each in segments if each.seal and each.id in backlog.segments)
         age = backlog.now - segment.seal.sealed_at
         if (
@@ -218,10 +232,11 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
             if not copy.span.records or segment_id not in backlog.segments:
                 continue
             segment = truth.topic(segment_id.range_id.topic).segment(segment_id)
+            # A copy with a higher `move` was made for a move that may still be recorded.
             if segment is None or (
                 store.disk not in segment.replicas
                 and copy.move <= segment.moves
-                and _is_sound(truth, segment, backlog.live)
+                and _is_fully_replicated(truth, segment, backlog.live)
             ):
                 return f"{broker} still has a copy of {segment_name(segment_id)}"
     return None
@@ -231,13 +246,14 @@ def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str 
     """[TGT-47] In a run without faults, a segment is sealed only if it is full, old or misplaced,
     if its range is retired, or if a client asked for a roll.
     """
-    if segment.seal is None or _is_due_to_roll(truth, segment, segment.seal.sealed_at):
+    if segment.seal is None or _should_roll(truth, segment, segment.seal.sealed_at):
         return None
     range_id = segment.id.range_id
     history = truth.history(range_id.topic)
     spreads = {truth.policy_of(each.topic).spread_by for each in history}
     is_drained = any(disk.broker in truth.retired for disk in segment.replicas)
     has_new_places = bool(truth.memberships[-1].added) and spreads != {None}
+    # After any of these changes, the segment may have been misplaced.
     if len(spreads) > 1 or is_drained or has_new_places:
         return None
     if any(call.operation == Roll(range_id) for call in truth.calls.values()):
@@ -245,7 +261,8 @@ def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str 
     return f"{segment_name(segment.id)} is sealed, and nothing has asked for it"
 
 
-def _listed(truth: Truth, backlog: Backlog) -> list[Segment]:
+def _segments_of(truth: Truth, backlog: Backlog) -> list[Segment]:
+    """Return the segments of a backlog that have not expired, as they are now."""
     return [segment for segment in truth.listed() if segment.id in backlog.segments]
 
 

@@ -17,7 +17,8 @@ from malachi_model.checker.model.network.actions import (
 )
 from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.service import MOST_MESSAGES, ROUND_MS, Serve, Service
+from malachi_model.checker.model.network.rounds import MOST_MESSAGES, ROUND_MS
+from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.transport import Played
 from malachi_model.reference.target.messages import Operation, Produce, Result, Roll
 from malachi_model.reference.target.values import Address, Disk, RequestId, Segment, Settings

@@ -2,7 +2,8 @@
 
 from malachi_model.checker.model.defects.target.seeding import arranged
 from malachi_model.checker.model.network.actions import DamageCopy, Elapse, LoseDisk, Restart
-from malachi_model.checker.model.network.service import LEAST_CAPACITY, Serve
+from malachi_model.checker.model.network.rounds import LEAST_CAPACITY
+from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (

@@ -1,0 +1,92 @@
+"""The timers and the network during the liveness phase.
+
+The protocol has no notion of seconds, so its deadlines are counted in *rounds*. In a round, the
+timer of every running node fires, and then all messages arrive, including the replies that they
+cause. The order is random, so a design cannot pass by relying on one order.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.network.actions import Deliver, Drop, Elapse, Fire
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.service_conditions import Conditions
+from malachi_model.checker.model.network.service_invariants import every_valid_request_succeeds
+from malachi_model.checker.model.network.truth import Breach
+from malachi_model.reference.target.values import Address
+
+if TYPE_CHECKING:
+    from random import Random  # the cache of verdicts could not follow it
+
+ROUND_MS = 10
+"""How far the clocks advance in a round."""
+LEAST_CAPACITY = 4
+"""Consumers make progress if each link carries so many messages in a tick."""
+MOST_MESSAGES = 20_000
+"""A round with more messages is taken for one that never ends."""
+STORM = 1_000
+"""A round seldom has so many messages, unless they multiply."""
+
+Link = tuple[Address, Address]
+"""A sender and a receiver."""
+
+
+class Rounds:
+    """Fires the timers and delivers the messages of a cluster whose faults have ended."""
+
+    def __init__(self, player: Player, dice: "Random", conditions: Conditions) -> None:
+        self.player = player
+        self.network = player.network
+        self.dice = dice
+        self.conditions = conditions
+        self.cut: set[Link] = set()
+        """The links that lose every message."""
+
+    def fire(self, nodes: Iterable[Address]) -> None:
+        """Begin a round: advance the clocks, and fire the timers of those nodes that run."""
+        self.player.do(Elapse(ROUND_MS))
+        # An operator may have added a broker that does not exist.
+        suspects = self.conditions.dead | (self.player.truth.members() - self.conditions.live)
+        for node in nodes:
+            if node not in self.network.stopped:
+                self.player.do(Fire(node, suspects))
+
+    def deliver(self, count: int | None = None) -> None:
+        """Let some messages arrive in a random order, or all until none is left."""
+        in_flight, dice = self.network.in_flight, self.dice
+        for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
+            if number % STORM == 0:
+                self._calm_a_storm()
+            if not in_flight:
+                return
+            chosen = [*in_flight][int(dice.random() * len(in_flight))]
+            is_lost = self.cut and (chosen.sender, chosen.to) in self.cut
+            self.player.do(Drop(chosen) if is_lost else Deliver(chosen))
+        if count is None:
+            harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
+            self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
+
+    def _calm_a_storm(self) -> None:
+        """Lose all but one of equal messages, so that they do not crowd out the one that ends them.
+
+        If liveness is not required, the nodes may talk for ever, so all their messages are lost.
+        """
+        is_required = self.conditions.are_met()
+        seen = set()
+        for message_id, message in list(self.network.in_flight.items()):
+            content = (message_id.sender, message_id.to, message)
+            if content in seen or not is_required:
+                self.player.do(Drop(message_id))
+            seen.add(content)
+
+    def deliver_within_capacity(self) -> None:
+        """Let each link carry its oldest messages, as many as it can in one tick."""
+        carried: Counter[Link] = Counter()
+        while True:
+            in_flight = self.network.in_flight
+            free = (each for each in in_flight if carried[each.sender, each.to] < LEAST_CAPACITY)
+            if (chosen := next(free, None)) is None:
+                return
+            carried[chosen.sender, chosen.to] += 1
+            self.player.do(Deliver(chosen))
