@@ -8,7 +8,7 @@ that were last accepted, and has that code run? Each question has one answer, in
 - The diff: `definitions` finds the functions and constants that differ, and `branches` the parts of
   a function. `declarations` picks the edits that no run would show.
 - The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
-  a released revision.
+  a released revision. `checkout_imports` imports a whole checkout instead, with its own checker.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.
 
 `rule_edits` puts these together for the check of an edit, and is the best place to begin. `edits`

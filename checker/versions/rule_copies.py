@@ -2,6 +2,9 @@
 
 The copy has functions of its own, and shares the classes of the imported modules. So both take the
 same values, and their results can be compared.
+
+Code outside `reference` that imports a rule would still call the imported one. So the copy can also
+load such *callers* a second time, and their imports of `reference` then lead into the copy.
 """
 
 import ast
@@ -9,9 +12,10 @@ import builtins
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
+from importlib.machinery import SourceFileLoader
 from importlib.util import resolve_name
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 from malachi_model.checker.support.checkouts import INSTALLED
@@ -38,6 +42,7 @@ class RuleCopy:
         self._methods, self._taken = methods, taken
         self._files = {self._name_of(file): file for file in trees}
         self._modules: dict[str, ModuleType] = {}
+        self._callers: set[str] = set()
         self._own_classes: dict[type, type] = {}
         self._builtins = {
             **vars(builtins),
@@ -63,6 +68,14 @@ class RuleCopy:
 
         return missing
 
+    def load_callers(self, names: Collection[str]) -> dict[str, ModuleType]:
+        """Load some modules from outside `reference` again, so that they call this version.
+
+        They import each other in the new form too. Raises whatever their imports raise.
+        """
+        self._callers.update(names)
+        return {name: self._module(name) for name in names}
+
     def evaluate(self, module: str, expression: str) -> object:
         """Return the value of an expression, such as a constant's name, in one of its modules."""
         return eval(expression, vars(self._module(module)))  # noqa: S307 - the project's own rules
@@ -82,14 +95,21 @@ class RuleCopy:
     def _module(self, name: str) -> ModuleType:
         if name not in self._modules:
             module = ModuleType(name)
-            if (file := self._files.get(name)) is not None:
-                tree = _Sharing(self._methods).visit(self.trees.pop(file))
-                path = self._path_of(file)
-                code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
+            if (code := self._code_of(name)) is not None:
                 vars(module)["__builtins__"] = self._builtins
-                exec(reporting_to(self._taken, code), vars(module))  # noqa: S102 - the project's own rules
+                exec(code, vars(module))  # noqa: S102 - the project's own code
             self._modules[name] = module
         return self._modules[name]
+
+    def _code_of(self, name: str) -> CodeType | None:
+        """Return the code of a module, or None if it is a package or this version lacks it."""
+        if name in self._callers:
+            return SourceFileLoader(name, str(import_module(name).__file__)).get_code(name)
+        if (file := self._files.get(name)) is None:
+            return None
+        tree = ast.fix_missing_locations(_Sharing(self._methods).visit(self.trees.pop(file)))
+        code = compile(tree, self._path_of(file), "exec", dont_inherit=True)
+        return reporting_to(self._taken, code)
 
     def import_from(
         self,
@@ -101,6 +121,8 @@ class RuleCopy:
     ) -> ModuleType:
         """Do an `import` of the copy: what it takes from `reference` comes from the copy too."""
         name = resolve_name("." * level + name, importer["__name__"].rpartition(".")[0])
+        if name in self._callers:
+            return self._module(name)
         if not f"{name}.".startswith(f"{PACKAGE}."):
             return __import__(name, fromlist=names or ())
         if not names:

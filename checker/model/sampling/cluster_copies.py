@@ -4,11 +4,7 @@ The acts of the cluster import the reference. So their modules are loaded a seco
 import the copy. The types of states and messages are shared, so results can be compared.
 """
 
-import builtins
-from collections.abc import Mapping, Sequence
-from importlib import import_module
-from importlib.machinery import SourceFileLoader
-from types import ModuleType
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.calls import repairs, rules
@@ -21,7 +17,7 @@ from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.spec.values import replace
 
 OF_TASKS = sorted({function.__module__ for function in cluster.TASKS.values()})
-COPIED = frozenset({*OF_TASKS, leading.__name__, repairs.__name__, rules.__name__})
+COPIED = (*OF_TASKS, cluster.__name__, leading.__name__, repairs.__name__, rules.__name__)
 """The modules through which a step calls the reference."""
 
 
@@ -41,14 +37,11 @@ class ClusterCopy:
 
     def __init__(self, copy: RuleCopy, repair_names: frozenset[str]) -> None:
         self._copy = copy
-        self._modules: dict[str, ModuleType] = {}
-        self._builtins = {**vars(builtins), "__import__": self._import}
         self._error = ""
         try:
-            for name in OF_TASKS:
-                self._module(name)
-            self._rules = self._module(repairs.__name__).rules_with(repair_names)
-            base = self._module(cluster.__name__).Cluster
+            modules = copy.load_callers(COPIED)
+            self._rules = modules[repairs.__name__].rules_with(repair_names)
+            base = modules[cluster.__name__].Cluster
         except Exception as error:  # noqa: BLE001 - such as an act that needs a rule which is newer
             self._error = _text_of(error)
         else:
@@ -68,28 +61,6 @@ class ClusterCopy:
         except Exception as error:  # noqa: BLE001 - such as a state that only the edit leads to
             return Result(error=_text_of(error))
         return Result(_with_rank(own.parts, rank), own.following + own.late, own.facts)
-
-    def _module(self, name: str) -> ModuleType:
-        if name not in self._modules:
-            module = ModuleType(name)
-            vars(module)["__builtins__"] = self._builtins
-            code = SourceFileLoader(name, str(import_module(name).__file__)).get_code(name)
-            assert code is not None, "it is Python source"
-            exec(code, vars(module))  # noqa: S102 - the project's own code
-            self._modules[name] = module
-        return self._modules[name]
-
-    def _import(
-        self,
-        name: str,
-        importer: Mapping[str, Any],
-        _locals: object = None,
-        names: Sequence[str] | None = None,
-        level: int = 0,
-    ) -> ModuleType:
-        if name in COPIED:
-            return self._module(name)
-        return self._copy.import_from(name, importer, None, names, level)
 
 
 def _with_rank(parts: Sequence[Any], rank: RankFun) -> list[Any]:

@@ -8,17 +8,15 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from importlib import import_module
-from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import spec_from_file_location
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from traceback import extract_tb
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 from zipfile import ZipFile
 
@@ -29,6 +27,7 @@ from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, has_sour
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, Sources, source_of
 from malachi_model.checker.tools.compare.results import error_line
+from malachi_model.checker.versions.checkout_imports import CheckoutImporter
 from malachi_model.old_names import MOVED
 
 PACKAGES = ("malachi_older", "malachi_newer")
@@ -193,58 +192,16 @@ class SpecVersion:
         return Setup(scope, **{key: pinned.name}) if pinned.scope == scope else None
 
 
-class Importer:
-    """Finds the modules of one version in its folder."""
+def importer_for(sources: Sources, side: int) -> CheckoutImporter:
+    """Return the importer of one version, whose changed code reports when it runs."""
+    root, package = sources.roots[side], PACKAGES[side]
 
-    def __init__(self, sources: Sources, side: int) -> None:
-        self.sources, self.side = sources, side
-        self.root, self.package = sources.roots[side], PACKAGES[side]
+    def code_of(file: Path) -> CodeType:
+        path = file.relative_to(root).as_posix()
+        return sources.compile_module(side, path, source_of(file, package))
 
-    def find_spec(
-        self, name: str, _path: Sequence[str] | None = None, _target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        """Return the import spec of a module of this version, or None for any other module."""
-        package, *rest = name.split(".")
-        if package != self.package:
-            return None
-        if not rest:
-            return ModuleSpec(name, None, is_package=True)
-        stem = self.root.joinpath(*rest)
-        for file in (stem / "__init__.py", stem.with_suffix(".py")):
-            if file.is_file():
-                return spec_from_file_location(name, file, loader=Loader(name, file, self))
-        return None
-
-    def __enter__(self) -> str:
-        """Install this importer, and return the name of the version's package."""
-        sys.meta_path.insert(0, self)
-        sys.modules[f"{self.package}.checker.search.model"] = contract
-        sys.modules[f"{self.package}.old_names"] = sys.modules[f"{PACKAGE}.old_names"]
-        return self.package
-
-    def __exit__(self, *_: object) -> None:
-        """Remove this importer, and unload the version's modules."""
-        sys.meta_path.remove(self)
-        for name in [each for each in sys.modules if each.partition(".")[0] == self.package]:
-            del sys.modules[name]
-
-
-class Loader(SourceFileLoader):
-    """Loads a module of one version so that its changed code reports when it runs.
-
-    It neither reads nor writes byte code.
-    """
-
-    def __init__(self, name: str, file: Path, importer: Importer) -> None:
-        super().__init__(name, str(file))
-        self._file, self._importer = file, importer
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Execute the module's source, rewritten so that its changed code reports when it runs."""
-        importer, sources = self._importer, self._importer.sources
-        path = self._file.relative_to(importer.root).as_posix()
-        code = sources.compile_module(importer.side, path, source_of(self._file, importer.package))
-        exec(code, vars(module))  # noqa: S102 - what an import does
+    shared = {"checker.search.model": contract, "old_names": sys.modules[f"{PACKAGE}.old_names"]}
+    return CheckoutImporter(root, package, code_of, shared)
 
 
 def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
@@ -356,7 +313,7 @@ def open_versions(
         versions = []
         for side, (name, root) in enumerate(given):
             is_loaded = sources.roots == (INSTALLED, INSTALLED)
-            package = PACKAGE if is_loaded else stack.enter_context(Importer(sources, side))
+            package = PACKAGE if is_loaded else stack.enter_context(importer_for(sources, side))
             title = name if name and root else "the working copy"
             version = SpecVersion(title, sources.roots[side], package)
             versions.append(version if root else with_overlay(version, name or ""))
