@@ -11,12 +11,12 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryFile
-from time import monotonic
 from typing import TypeVar
 
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted, printable
 
 Task = TypeVar("Task")
@@ -38,7 +38,8 @@ def say(text: str, *, nl: bool = True) -> None:
     if OutputFailure.error is not None:
         return
     try:
-        sys.stdout.write(without_commands(text) + "\n" * nl)
+        with METER.paused():
+            sys.stdout.write(without_commands(text) + "\n" * nl)
     except OSError as error:
         OutputFailure.error = error
 
@@ -67,7 +68,7 @@ def complain(line: str, details: Iterable[str] = ()) -> None:
     if sys.stderr is None:
         return
     lines = [f"malachi-model: {LONG.sub(shorten_word, line)}", *(f"  {it}" for it in details)]
-    with suppress(OSError):
+    with suppress(OSError), METER.paused():
         sys.stderr.writelines(f"{without_commands(printable(each))}\n" for each in lines)
         sys.stderr.flush()
 
@@ -99,42 +100,11 @@ def flush_streams() -> OSError | None:
     return trouble
 
 
-QUIET_SECONDS = 60
-"""The seconds to wait before each progress line, when the output is a pipe or a log."""
-
-
 @contextmanager
-def progress_line() -> Iterator[Callable[[str], None] | None]:
-    """Yield a function that shows progress on standard error; None if that stream is closed.
-
-    On a terminal the function overwrites one line. In a log it writes a new line from time to time.
-    """
-    if sys.stderr is None:
-        yield None
-        return
-    if not sys.stderr.isatty():
-        yield _throttled_printer()
-        return
-    from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
-    from rich.live import Live  # noqa: PLC0415 - as above
-
-    # No thread refreshes the line: a process with threads cannot fork its searches.
-    console = Console(stderr=True, markup=False)
-    with Live("starting", console=console, auto_refresh=False, transient=True) as line:
-        yield lambda text: line.update(printable(text), refresh=True)
-
-
-def _throttled_printer() -> Callable[[str], None]:
-    """Return a function that prints to standard error at most once every `QUIET_SECONDS`."""
-    last = monotonic()
-
-    def show(text: str) -> None:
-        nonlocal last
-        if monotonic() - last >= QUIET_SECONDS:
-            last = monotonic()
-            complain(text)
-
-    return show
+def progress_line() -> Iterator[Show | None]:
+    """Yield a function that says on the meter what is being done; None if nobody can see that."""
+    with METER.running():
+        yield None if sys.stderr is None else METER.show
 
 
 MARK = ".malachi-model"
@@ -259,13 +229,12 @@ def track_progress(
     `kinds` has a noun for each task, such as `scope`.
     """
     tally = TaskCounts(kinds)
-    with progress_line() as show:
-        if show is not None:
-            show(str(tally))
+    with METER.running(str(tally)):
+        METER.expect({(tally, index): 1 for index in range(len(kinds))})
         for index, answer in answers:
             tally.add(index)
-            if show is not None:
-                show(str(tally))
+            METER.advance((tally, index))
+            METER.show(str(tally))
             yield index, answer
 
 

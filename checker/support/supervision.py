@@ -6,6 +6,7 @@ import sys
 from typing import NoReturn
 
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.rule_errors import rule_frames
 from malachi_model.checker.support.rule_loader import guard_reference
 from malachi_model.checker.support.watchdog import WATCHDOG
@@ -20,6 +21,7 @@ def supervise_rules() -> None:
     """
     guard_reference()
     os._exit = _exit_unless_in_rule
+    WATCHDOG.on_sample = METER.tick
     WATCHDOG.start(lambda: REQUEST.is_made)
     atexit.register(WATCHDOG.stop)
 

@@ -36,6 +36,8 @@ class Watchdog:
     patience: float = PATIENCE
     is_stopping: Callable[[], bool] | None = None
     """Returns whether the process was asked to stop. None while the watchdog is off."""
+    on_sample: Callable[[], None] | None = None
+    """Called with each sample, for whoever else needs a timer: a process has only one."""
     _calls: dict[int, tuple[FrameType, int]] = field(default_factory=dict)
     """For each thread, the outermost frame of its current rule, and how often it was seen."""
 
@@ -68,6 +70,8 @@ class Watchdog:
 
     def sample(self, _number: int, interrupted: FrameType | None) -> None:
         """Count the running call of each thread, and end one that has lasted too long."""
+        if self.on_sample is not None:
+            self.on_sample()
         main = threading.get_ident()
         tops = {**sys._current_frames(), main: interrupted}  # noqa: SLF001 - documented
         is_stopping = self.is_stopping is not None and self.is_stopping()

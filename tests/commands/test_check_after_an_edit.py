@@ -370,7 +370,7 @@ def test_without_the_old_rules_a_changed_size_says_why_no_state_is_shown(
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
-    assert said.startswith("changed: a: 16 states")
+    assert said.splitlines()[1].startswith("changed: a: 16 states")
     golden("check", said)
 
 

@@ -46,7 +46,8 @@ def test_a_violation_is_shown_before_a_larger_scope_is_searched(check):
     assert code == Exit.BROKEN
     assert err.index("This violates below_1 [T-1]") < err.index("<large>")
     assert err.count(" 1. 0 goes up") == 1
-    assert "broken: searched 3 scopes" in out
+    assert "not searched" not in out.partition("seeded defects")[0]
+    assert out.endswith("\nFAIL (broken): a run violates below_1\n")
 
 
 @pytest.mark.parametrize("more", [[], ["small", "large"], ["--max-states", "999"]])

@@ -73,6 +73,11 @@ def fits(said, height=SCREEN):
     return len(lines) <= height and max(map(len, lines)) <= WIDTH
 
 
+def before_the_table(said):
+    """The report of an unnamed check, without its plan and without its table and verdict."""
+    return said.partition("\n")[2].partition("\n\nprotocol  ")[0]
+
+
 def line_with(word, said):
     (line,) = (each for each in said.splitlines() if word in each)
     return line
@@ -90,12 +95,17 @@ def test_a_pass_says_what_it_has_shown_with_one_count_of_bugs_and_what_to_type(c
     code, said = check(["client-split", repaired, *toys(40)], records=records)
 
     assert (code, fits(said, 14)) == (Exit.OK, True)
-    assert numbers(line_with("Searched", said)) == [42]
-    assert numbers(said.rpartition("\n\n")[0]) == [42, len(BUGS)]
-    assert all(each in said for each in ("acknowledged records", "Self-test", "Not proved"))
+    assert numbers(said.splitlines()[0]) == [2, 42]
+    assert numbers(line_with("loses records", said)) == [len(BUGS), 41, 0]
+    assert said.splitlines()[-3].startswith("PASS: ")
+    assert said.splitlines()[-2].startswith("Not checked: ")
     golden("check", said)
+
+    _, said = check(["client-split", repaired, *toys(40)], "-v", records=records)
+
+    assert all(each in said for each in ("acknowledged records", "Self-test"))
     states = scope_named("client-split").size.states + repaired.size.states + 40 * 9
-    assert numbers(said.splitlines()[-1])[:2] == [42, states]
+    assert numbers(line_with("holds apart from", said))[:2] == [42, states]
     assert "malachi-model findings\n" in said
     assert re.search(r"malachi-model explain (\S+)", said)[1] == "F6"
 
@@ -146,6 +156,7 @@ def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, ar
 
     code, said = check(scopes, *(each.name for each in scopes if are_named))
 
+    said = said if are_named else before_the_table(said)
     screen = "\n".join(said.splitlines()[-SCREEN:])
     assert (code, fits(screen if are_named else said)) == (Exit.BROKEN, True)
     assert said.count(" 1. ") == 1
@@ -166,6 +177,7 @@ def test_each_further_broken_invariant_is_named_or_counted(check, count):
 
     _, said = check(scopes)
 
+    said = before_the_table(said)
     rest = re.search(r"(\d+) more invariants", said)
     assert fits(said)
     assert (
@@ -177,18 +189,18 @@ def test_the_command_of_a_failure_shows_what_each_step_changes(check):
     scopes, change = [with_defect("D02"), *toys(1)], "f1 counter: none -> 1"
 
     _, short = check(scopes)
-    _, again = check(scopes, short.split()[-1])
+    _, again = check(scopes, before_the_table(short).split()[-1])
 
     assert (change in short, change in again) == (False, True)
     assert again.endswith(": malachi-model check D02\n")
 
 
-def test_a_failing_shard_says_that_it_is_a_part_and_still_ends_with_the_command(check, golden):
+def test_a_failing_shard_names_the_command_and_says_that_it_is_a_part(check, golden):
     code, said = check(toys(4, most=1), "--shard", "1/2")
 
     assert code == Exit.BROKEN
     golden("check", said)
-    assert re.search(r"malachi-model check toy-\d\n$", said)
+    assert re.search(r"malachi-model check toy-\d$", before_the_table(said))
 
 
 @pytest.mark.slow
@@ -201,7 +213,7 @@ def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch, go
     assert (code, fits(said)) == (Exit.BROKEN, True)
     assert numbers(line_with("scopes changed", said))[0] == 30
     assert "malachi-model check --record" in said
-    assert said.splitlines()[-1].startswith("changed: ")
+    assert said.splitlines()[-1].startswith("FAIL (changed): ")
     assert sum(numbers(line)[-3:] == [8, 12, 4] for line in whole.splitlines()) == 30
     golden("check", whole, "toy-29")
 
@@ -263,7 +275,7 @@ def test_a_list_of_names_fits_its_line_and_accounts_for_each(count):
 def test_a_terminal_shows_progress_and_the_pipe_gets_only_the_report():
     command = [sys.executable, "-m", "malachi_model.checker", "check", "overlap", "client-damage"]
     ours, theirs = pty.openpty()
-    variables = os.environ | {"TERM": "xterm"}
+    variables = os.environ | {"TERM": "xterm", "MALACHI_MODEL_NO_PROGRESS": "0"}
     shown = b""
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=theirs, env=variables) as process:
@@ -274,9 +286,9 @@ def test_a_terminal_shows_progress_and_the_pipe_gets_only_the_report():
         piped = process.stdout.read()
 
     assert process.returncode == Exit.OK
-    plain = re.sub(r"\x1b\[[\d;]*m", "", shown.decode())
-    assert all(f"searched so far: {done} of 2 scopes" in plain for done in range(3))
-    assert b"searched so far" not in piped
+    assert b"\r\x1b[K[0:0" in shown
+    assert shown.endswith(b"\r\x1b[K")
+    assert piped.startswith(b"overlap: holds")
     assert b"\x1b" not in piped
 
 

@@ -108,7 +108,7 @@ def test_a_check_that_cannot_start_replaces_the_junit_file_of_an_earlier_run(tmp
 def test_the_summary_counts_only_the_invariants_that_applied(monkeypatch, capsys):
     offer(monkeypatch, counters(2, laws=(below(9), NEVER)))
 
-    assert run(["check", "--deep"]) == Exit.OK
+    assert run(["check", "--deep", "-v"]) == Exit.OK
     assert "\nholds: 1 scope, 9 states, 1 invariant\n" in capsys.readouterr().out
 
 

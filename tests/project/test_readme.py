@@ -10,7 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.commands.core import check_table
+from malachi_model.checker.commands.core.check_progress import plan_line
+from malachi_model.checker.commands.core.check_selection import scopes_named
 from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
+from malachi_model.checker.commands.core.protocols import PROTOCOLS
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
@@ -18,6 +22,7 @@ from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.network import copy_invariants
 from malachi_model.checker.model.scopes import counts
+from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.report.checklist import PARTS
 from malachi_model.reference.target import store
 
@@ -25,6 +30,8 @@ ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
 RULE, INVARIANT, EXAMPLE = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
+RUNS = {protocol: len(protocol.seeds(Level.QUICK)) for protocol in PROTOCOLS}
+"""The default numbers of random runs, which a fixture later sets to zero."""
 
 
 @pytest.mark.slow
@@ -62,6 +69,31 @@ def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:
     assert f"has {len(BUGS)} known bugs" in README
     assert f"{sum(each.hides for each in BUGS.values())} of them can lose records" in README
     assert f"We reproduced {reproduced} of the bugs" in README
+
+
+def test_the_readme_shows_whole_output() -> None:
+    assert not any("..." in it for it in re.findall(r"```console\n(.*?)```", README, re.DOTALL))
+
+
+def test_the_check_in_the_readme_has_the_default_scopes_and_runs(golden, request) -> None:
+    """`--update-golden` rewrites the numbers. The test of the README's commands runs the check."""
+    scopes = Counter(check_table.row_protocol(each, PROTOCOLS) for each in scopes_named([]))
+    plan = plan_line(PROTOCOLS, scopes.total(), sum(RUNS.values()))
+    shown = re.search(r"(?m)^protocol  .*\n((?:.+\n)+)", README)
+    results = [re.split("  +", line)[1] for line in shown[1].splitlines()]
+    rows = [
+        check_table.Row(protocol, result, scopes[protocol], RUNS[protocol])
+        for protocol, result in zip(check_table.LABELS, results, strict=True)
+    ]
+
+    page = README.replace(shown[0], "\n".join(check_table.table_lines(rows)) + "\n")
+    page = re.sub(r"(?m)^Checking \d protocols.*", plan, page)
+
+    golden("check", plan)
+    if request.config.getoption("update_golden"):
+        (ROOT / "README.md").write_text(page, "utf-8")
+    else:
+        assert page == README, "run `pytest tests/project/test_readme.py --update-golden`"
 
 
 def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:

@@ -90,7 +90,7 @@ def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsy
     assert run([*CHECK, "--junit", str(junit), "--markdown", str(page)]) == Exit.BROKEN
 
     said = capsys.readouterr().out
-    assert said.splitlines()[-1].startswith("changed: ")
+    assert said.splitlines()[-1].startswith("FAIL (changed): ")
     assert "before: sends no such message\n    after:  sends " in said
     assert "Harm" not in said
     assert JUnitXml.fromfile(str(junit)).failures == 1
@@ -122,7 +122,7 @@ def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeyp
     assert run([*CHECK, "--record"]) == Exit.UNDETERMINED
 
     said = capsys.readouterr().out
-    assert said.splitlines()[-1].startswith("not exercised: ")
+    assert said.splitlines()[-1].startswith("UNDECIDED (not exercised): ")
     assert "in fences, before the edit: `segment.moves > 1000` was never true" in said
     assert "::warning file=reference/target/closing.py" in said
     assert recorded_rules.edited_files() == ["target/closing.py"]

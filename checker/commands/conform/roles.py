@@ -53,12 +53,12 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import (
     move_to_backup,
-    progress_line,
     replace_file,
     save_case_file,
     say,
     write_file,
 )
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted, cut_middle, printable, unknown
 
 PAGE_LINES = 200
@@ -173,6 +173,7 @@ def run_role(asked: RoleOptions) -> int:
     starts = asked.starters()
     roles = tuple(starts)
     plays = selected_plays(asked, roles)
+    METER.announce(f"testing the {' and the '.join(roles)} in {counted(len(plays), 'run')}")
     with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
         programs = Programs(starts, Path(root))
         try:
@@ -322,10 +323,10 @@ def play_fairly(play: Play, programs: Programs) -> Trial:
 def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
     """Play the runs up to the first that fails, and shrink that one."""
     results = Results()
-    with progress_line() as show:
+    METER.expect(dict.fromkeys(plays, 1))
+    with METER.running():
         for name, play in plays.items():
-            if show is not None:
-                show(f"{len(results.passed)}/{len(plays)} {name}")
+            METER.show(f"{len(results.passed)} of {len(plays)} runs passed, now {name}")
             try:
                 trial = play(programs) if asked.files else play_fairly(play, programs)
             except RevisionError as error:
@@ -336,10 +337,13 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                 # It is not shrunk, since each hang would cost a timeout.
                 results.failed, results.error = (name, error.failure), program_error(error, name)
                 break
+            METER.advance(name)
             if trial.is_left_out:
                 results.left_out += 1
                 continue
             if trial.failure is not None:
+                METER.skip_rest()
+                METER.show(f"{name} has failed: looking for the cause")
                 failure = trials.blame(trial.failure, play, programs)
                 results.failed = (
                     name,

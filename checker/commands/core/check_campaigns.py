@@ -42,6 +42,10 @@ class Campaign:
         """Return whether a batch of runs is one of this campaign's protocol."""
         return sample.sampler == self.protocol.sampler()
 
+    def ended_tallies(self) -> "list[Tally]":
+        """Return the results of the runs so far, even if the report leaves the campaign out."""
+        return [self.sampled.tally] if self.sampled else [*self.tallies.values()]
+
     def judge(self, tally: "Tally", folder: Path | None, *, shrinks: bool) -> None:
         """Store the result of all runs. With `shrinks`, shrink any failure and save it."""
         sampled = self.protocol.sampled(tally, is_complete=tally.runs == len(self.seeds))
@@ -97,18 +101,25 @@ class Campaigns:
             each.seeds = each.seeds[shard.number - 1 :: shard.total]
         self.campaigns = [each for each in self.campaigns if each.seeds]
 
+    def protocol_of(self, sample: "Sample") -> Protocol:
+        """Return the protocol of which a batch has runs."""
+        return next(each.protocol for each in self.campaigns if each.owns(sample))
+
     def samples(self) -> "list[Sample]":
         """Return all random runs in batches, those of the protocols in turn."""
         turns = zip_longest(*(each.samples() for each in self.campaigns))
         return [sample for turn in turns for sample in turn if sample]
 
     def note(self, sample: "Sample", tally: "Tally") -> None:
-        """Store the result of a batch of runs; once the first failing run is known, shrink it."""
+        """Store the result of a batch of runs; once the first failing run is known, shrink it.
+
+        The caller has applied `Tally.after_experiments`.
+        """
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
         campaign = next(each for each in self.campaigns if each.owns(sample))
         index = campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE
-        campaign.tallies[index] = tally.after_experiments()
+        campaign.tallies[index] = tally
         if random_runs.is_failure_settled(campaign.tallies):
             self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
 

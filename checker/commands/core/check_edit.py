@@ -12,8 +12,9 @@ from malachi_model.checker.commands.core.random_runs import NearFailure, ShrunkR
 from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.model.sampling.near_edit import Difference, NearEdit
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import complain, progress_line
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.probes import Probe, unexercised
 from malachi_model.checker.versions.rule_edits import RuleEdit
@@ -85,7 +86,7 @@ class EditCheck:
 
     def play(self, workers: int, folder: Path | None, share: float = 1) -> ShrunkRun | None:
         """Play rounds until a share of the budget is spent. Return any failing run, shrunk."""
-        with progress_line() as show:
+        with METER.running("edit-guided runs"):
             while due := [it for it in self.runs if it.near.tally.runs < share * it.budget]:
                 for each in due:
                     if REQUEST.is_made:
@@ -93,9 +94,10 @@ class EditCheck:
                     each.near.play_round(each.budget - each.near.tally.runs, workers)
                     if each.near.tally.failing is not None:
                         return self._shrunk_failure(each, folder)
-                if show is not None:
-                    played = sum(it.near.tally.runs for it in self.runs)
-                    show(f"{played:,} of {sum(it.budget for it in self.runs):,} edit-guided runs")
+                played = sum(it.near.tally.runs for it in self.runs)
+                budget = sum(it.budget for it in self.runs)
+                METER.advance(self, played / budget)
+                METER.show(f"{played:,} of {budget:,} edit-guided runs")
         return None
 
     def _shrunk_failure(self, failed: EditRuns, folder: Path | None) -> ShrunkRun | None:

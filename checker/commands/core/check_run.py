@@ -2,21 +2,22 @@
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.commands.core import (
     check_recording,
     check_report,
+    check_table,
     check_text,
 )
+from malachi_model.checker.commands.core.check_progress import CheckProgress
 from malachi_model.checker.commands.core.check_report import detail_lines
 from malachi_model.checker.commands.core.check_searches import (
     job_of,
     progress_callback,
     recorded_states,
-    search_kinds,
     search_options_for,
 )
 from malachi_model.checker.commands.core.check_state import CheckState
@@ -49,6 +50,7 @@ from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import Show, complain
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.recorded_rules import (
@@ -68,6 +70,8 @@ EARLY_SHARE = 0.4
 @dataclass(slots=True)
 class CheckRun(CheckState):
     """One run of `check`: it does the searches and the random runs, and reports them."""
+
+    progress: CheckProgress = field(default_factory=CheckProgress)
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Return this run's share of the scopes: all of them, unless a subclass splits the work."""
@@ -91,19 +95,19 @@ class CheckRun(CheckState):
         may_grow = self.is_named or self.is_recording
         jobs = [job_of(it, is_bounded=not (may_grow or it.name in self.overgrown)) for it in scopes]
         jobs += [record.job for record in records]
-        kinds = search_kinds(scopes, records) + ["sample"] * len(samples)
-        with closing(self.searches.run_all(jobs, self.given["workers"], samples)) as answers:
-            yield from output.track_progress(answers, kinds)
+        yield from self.searches.run_all(jobs, self.given["workers"], samples)
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
         """Do all searches and random runs, until done, interrupted or stopped by `--fail-fast`.
 
         What can break an invariant comes first, and what only explains a changed size last.
         """
+        self.progress.announce(self, scopes)
         check_recording.prepare_records(self)
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
         self.find_edit()
+        self.progress.expect(self, scopes, records)
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
             playing = self.remote_player()
             self.search_in_parallel(self.parallel_scopes(scopes), [] if playing else samples)
@@ -124,6 +128,7 @@ class CheckRun(CheckState):
             is_cut_short = self.is_broken and (self.is_brief or self.is_fail_fast)
             if self.has_records and is_done and not (is_cut_short or REQUEST.is_made):
                 self.search_records(records)
+            METER.skip_rest()
             if is_done and not (self.is_recording or self.is_broken or REQUEST.is_made):
                 self.play_defects()
             self.require_evidence(scopes)
@@ -150,6 +155,12 @@ class CheckRun(CheckState):
                     )
                 self.play_near_edit()
         else:
+            if not edited_files():
+                # Each protocol's result comes as early as it can. After an edit they take turns
+                # instead, so that a violation in the last of them is found soon.
+                order = check_table.rank_of
+                scopes.sort(key=lambda it: order(check_table.row_protocol(it, self.protocols)))
+                samples = sorted(samples, key=lambda it: order(self.campaigns.protocol_of(it)))
             self.collect_results(scopes, samples)
             self.play_near_edit()
         if self.is_broken and samples and not self.is_fail_fast:
@@ -223,11 +234,14 @@ class CheckRun(CheckState):
         with closing(self.run_searches(scopes, samples=samples)) as answers:
             for done, (at, result) in enumerate(answers, 1):
                 if at >= len(scopes):
-                    self.campaigns.note(samples[at - len(scopes)], result)
+                    sample, tally = samples[at - len(scopes)], result.after_experiments()
+                    self.campaigns.note(sample, tally)
+                    self.progress.note_sample(self, sample, tally)
                 elif result.stopped_by == "max_states" and self.max_states is None:
                     self.overgrown.add(scopes[at].name)
                 else:
                     self.ahead[scopes[at].name] = result
+                    self.progress.note_scope(self, scopes[at], result)
                 if not self.is_broken:
                     continue
                 if done < len(scopes) + len(samples):
@@ -251,7 +265,11 @@ class CheckRun(CheckState):
         """Search the defects and findings, and store their results in `expected`."""
         from malachi_model.checker.report.expectations import split_results  # noqa: PLC0415 - slow to import
 
-        self.expected = split_results(records, dict(self.run_searches([], records)))
+        ended: dict[int, Report] = {}
+        for at, report in self.run_searches([], records):
+            ended[at] = report
+            self.progress.note_record(records[at], report, len(ended), len(records))
+        self.expected = split_results(records, ended)
         self.exits.extend(self.expected.exits)
 
     def play_defects(self) -> None:
@@ -259,6 +277,7 @@ class CheckRun(CheckState):
 
         Of several shards, the one with the first random run of a protocol plays its defects.
         """
+        METER.show("replaying the seeded defects")
         protocols = self.campaigns.begun_here
         self.target_defects = [result for each in protocols for result in each.play_defects()]
         self.exits.extend(Exit.BROKEN for each in self.target_defects if each.problem)
@@ -284,6 +303,7 @@ class CheckRun(CheckState):
             return
         from malachi_model.checker.model.scopes import excused_runs  # noqa: PLC0415 - slow to import
 
+        METER.show("replaying runs with known bugs on the recorded rules")
         believed = []
         for scope in excusing:
             trial = excused_runs.try_runs_of(scope)
@@ -332,6 +352,7 @@ class CheckRun(CheckState):
             f"no invariant broke, but sizes changed: comparing {scope.name} with the old rules,"
             f" for at most {changed_sizes.MOST_SECONDS} s"
         )
+        METER.show(f"comparing {scope.name} with the old rules")
         found = changed_sizes.state_change_lines(scope, report)
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
@@ -370,6 +391,7 @@ class CheckRun(CheckState):
         if scope.confirm is not None and report.verdict == "holds":
             report = self.confirmed(scope.confirm, report)
         self.reports.append((scope, report))
+        self.progress.note_scope(self, scope, report)
         self.save_counterexamples(scope, report)
         if scope.name not in self.ahead and scope.size and not scope.is_moderate:
             self.show_first_violation((scope, report))
@@ -439,7 +461,7 @@ class CheckRun(CheckState):
                 model,
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
-                progress=progress_callback(show, scope.name),
+                progress=progress_callback(show, scope),
                 options=search_options_for(
                     model, scope.size.states if scope.size else None, self.given
                 ),
@@ -469,6 +491,7 @@ class CheckRun(CheckState):
 
     def finish(self, skipped: Sequence[Scope]) -> None:
         """Print the final report after the last search."""
+        METER.show("shrinking the counterexample" if self.is_broken else "writing the report")
         if self.form == "json":
             content: dict[str, object] = {
                 "scopes": [

@@ -16,6 +16,7 @@ from malachi_model.checker.search.report import (
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import Show, complain
+from malachi_model.checker.support.progress import METER
 
 if TYPE_CHECKING:
     from malachi_model.checker.report.expectations import ExpectedSearch
@@ -62,9 +63,17 @@ def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -
     return ["scope"] * len(scopes) + [record.kind for record in records]
 
 
-def progress_callback(show: Show | None, name: str) -> ProgressFun | None:
-    """Return a callback that shows the progress of the named search; None if `show` is None."""
-    return None if show is None else lambda far: show(progress_text(name, far))
+def progress_callback(show: Show | None, scope: Scope) -> ProgressFun | None:
+    """Return a callback that shows the progress of a scope's search; None if `show` is None."""
+    if show is None:
+        return None
+
+    def show_progress(progress: Progress) -> None:
+        if scope.size is not None and progress.states < scope.size.states:
+            METER.advance(scope.name, progress.states / scope.size.states)
+        show(progress_text(scope.name, progress))
+
+    return show_progress
 
 
 def progress_text(name: str, progress: Progress) -> str:

@@ -56,18 +56,15 @@ def passed_lines(
     *,
     has_target_defects: bool = False,
 ) -> Iterator[str]:
-    """Yield the summary of a check that passed; `sampled` are the lines on its random runs."""
+    """Yield the details of a check that passed; `sampled` are the lines on its random runs."""
     if searched:
-        scopes = counted(len(searched), "scope")
-        meaning = "A scope is a small cluster with a few requests and faults."
-        yield f"Searched: every state of {scopes}. {meaning}"
+        yield f"Searched: every state of {counted(len(searched), 'scope')}."
         yield from (f"  {line}" for line in protocol_lines(searched, expected))
     if count := sum(SAMPLED_COORDINATOR in report.sampled for _, report in searched):
         yield f"  In {count} of these scopes, what the coordinator can do is only sampled."
     yield from sampled
     if has_target_defects or (expected and expected.defects.caught):
         yield "Self-test: the check caught every bug that we injected on purpose to test it."
-    yield "Not proved here: anything about larger clusters, or about Malachi's own code."
     yield ""
     yield from next_command_lines(searched, expected)
     yield "A proof of the target protocol: malachi-model prove --protocol target"
@@ -84,7 +81,7 @@ def protocol_lines(
         is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
         which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
         yield f"{which} violates invariants, but only because of its known bugs."
-        if holes_causing(_losses(breaches)):
+        if holes_causing(losses(breaches)):
             yield "Some of these bugs lose acknowledged records, or hide them from consumers."
     if left := holes_causing(known_violations(repaired)):
         yield names_line(
@@ -110,7 +107,7 @@ def _target_lines(searched: Searched) -> Iterator[str]:
 def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
     """Yield the commands that say more about the holes, if one occurred."""
     breaches = known_violations(searched, expected)
-    if not (holes := holes_causing(_losses(breaches)) or holes_causing(breaches)):
+    if not (holes := holes_causing(losses(breaches)) or holes_causing(breaches)):
         return
     from malachi_model.checker.model.findings.bugs import BUGS  # noqa: PLC0415 - slow to import
 
@@ -120,7 +117,8 @@ def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None"
     yield f"A counterexample for one bug:   malachi-model explain {example}"
 
 
-def _losses(breaches: Breaches) -> Breaches:
+def losses(breaches: Breaches) -> Breaches:
+    """Return the violations in which an acknowledged record is lost or hidden."""
     return {(law, name) for law, name in breaches if law in LOSSES}
 
 

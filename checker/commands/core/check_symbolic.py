@@ -46,7 +46,7 @@ class SymbolicRun(CheckRun):
         """Search a scope symbolically, store the details in `seen`, and return its report."""
         from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
-        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope.name))
+        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope))
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
         return check_report.with_milder_verdict(scope, found.report)

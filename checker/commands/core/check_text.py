@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterable, Iterator, Sequence
 
-from malachi_model.checker.commands.core import check_report, check_summary
+from malachi_model.checker.commands.core import check_report, check_summary, check_table
 from malachi_model.checker.commands.core.check_report import detail_lines, recorded_change_lines
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.check_summary import holes_phrase
@@ -18,10 +18,31 @@ from malachi_model.checker.versions.probes import Probe
 def report_lines(
     run: CheckState, skipped: Sequence[Scope], notices: Iterable[str]
 ) -> Iterator[str]:
-    """Yield the text report. It ends with the verdict, or with the invariant that broke.
+    """Yield the text report. The `notices` come right after the verdict.
 
-    The `notices` come right after the verdict.
+    The check of named scopes ends with their totals, or with the invariant that broke. Any other
+    check ends with the table of the protocols and the verdict.
     """
+    yield from _detail_lines(run, skipped)
+    left_out = [f"not checked: {law}" for scope, _ in run.reports[:1] for law in scope.without]
+    if run.is_named:
+        yield from (*left_out, _totals_line(run), *notices)
+        is_whole = len(run.reports) == 1 and not run.is_verbose
+        yield from check_report.failure_lines(run.reports, is_whole=is_whole, is_named=True)
+        return
+    if run.is_verbose:
+        yield _totals_line(run)
+    yield from check_report.failure_lines(run.reports)
+    yield ""
+    if rows := [*check_table.rows_of(run, skipped)]:
+        yield from (*check_table.table_lines(rows), "")
+    yield from (check_table.verdict_line(run), *notices, *left_out)
+    if run.verdict == "holds":
+        yield from check_table.unchecked_lines(run)
+
+
+def _detail_lines(run: CheckState, skipped: Sequence[Scope]) -> Iterator[str]:
+    """Yield what has changed, what was left undone, and all that `-v` adds."""
     unsearched = run.unsearched(skipped)
     is_cut_short = run.is_brief and run.expected is None and run.display_verdict == "broken"
     if os.environ.get("GITHUB_ACTIONS") == "true":
@@ -38,7 +59,8 @@ def report_lines(
         yield from run.campaigns.race_lines()
         yield from _branch_lines(run.untaken) if run.lists_branches else ()
     sampled = run.campaigns.lines()
-    yield from () if run.verdict == "holds" else sampled
+    is_told = run.verdict != "holds" and (run.is_verbose or run.campaigns.failed_run)
+    yield from sampled if is_told else ()
     if run.verdict == "holds":
         yield from _passed_lines(run, sampled)
     elif run.display_verdict == "changed":
@@ -54,32 +76,23 @@ def report_lines(
             "seeded defects and known bugs: not searched while an invariant is violated, unless"
             " you pass -v"
         )
-    for scope, _ in run.reports[:1]:
-        yield from (f"not checked: {law}" for law in scope.without)
     if run.display_verdict == "changed":
         yield from check_report.edit_lines(run.suspected_edits())
     if run.edit_check is not None:
         yield from run.edit_check.lines()
-    yield _totals_line(run)
-    yield from notices
-    is_alone = run.is_named and len(run.reports) == 1
-    yield from check_report.failure_lines(
-        run.reports, is_whole=is_alone and not run.is_verbose, is_named=run.is_named
-    )
 
 
 def _passed_lines(run: CheckState, sampled: Sequence[str]) -> Iterator[str]:
-    """Yield the summary of a check that passed. For named scopes, their rows say most of it."""
+    """Yield what a check that passed has shown, beyond its table or the rows of named scopes."""
     if run.is_named:
         yield from check_summary.protocol_lines(run.reports)
         yield from check_summary.next_command_lines(run.reports, run.expected)
-        return
-    yield from ("",) if run.is_verbose else ()
-    yield from check_summary.passed_lines(
-        run.reports, run.expected, sampled, has_target_defects=bool(run.target_defects)
-    )
-    yield from () if run.is_verbose else ("A row for each scope:           malachi-model check -v",)
-    yield ""
+    elif run.is_verbose:
+        yield ""
+        yield from check_summary.passed_lines(
+            run.reports, run.expected, sampled, has_target_defects=bool(run.target_defects)
+        )
+        yield ""
 
 
 def _record_lines(run: CheckState) -> Iterator[str]:

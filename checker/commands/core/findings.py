@@ -50,6 +50,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.support.output import say, write_json
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 
 FINDINGS_AND_BUGS = "Each is one run that shows a bug or design flaw. A bug can have several."
@@ -98,6 +99,7 @@ FINDINGS_AND_BUGS = "Each is one run that shows a bug or design flaw. A bug can 
 )
 @out_option
 @format_option
+@METER.running("searching for the counterexamples")
 def findings(
     names: tuple[str, ...],
     is_whole: bool,
@@ -137,6 +139,7 @@ def findings(
     statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
     if tests is not None:
         return write_exunit_tests(statuses, tests)
+    METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs = {} if searched.unsearched else search_with_todays_callers(statuses)
     played = play_model_runs(subjects if names else [*BUGS.values()])

@@ -45,6 +45,7 @@ from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.output import progress_line, replace_file
 from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions import edits
 
@@ -98,6 +99,7 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
     with progress_line() as show, closing(playing(samples)) as tallies:
         for at, tally in tallies:
             ended[at] = tally.after_experiments()
+            METER.advance(samples[at])
             if show is not None:
                 show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
             if is_failure_settled(ended) or is_time_up(ended):

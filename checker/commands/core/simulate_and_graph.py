@@ -42,11 +42,11 @@ from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import (
     complain,
-    progress_line,
     say,
     write_file,
     write_json,
 )
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.watchdog import WATCHDOG
 from malachi_model.checker.support.wording import counted, unknown
@@ -92,6 +92,7 @@ from malachi_model.checker.versions import edits
 @options.protocol_name_options()
 @options.sharing_options()
 @options.format_option
+@METER.running()
 def simulate_command(
     name: str | None,
     walks: int | None,
@@ -132,20 +133,24 @@ def simulate_command(
         raise click.UsageError(f"--scheduler and --shard share random runs: leave out {name}")
     scopes, walks = scopes_named([name]), walks or 100
     (scope,) = with_repairs(repairs, scopes, are_named=True) if repairs else scopes
-    with progress_line() as show:
+    METER.announce(f"simulating {counted(walks, 'random run')} through {scope.name}")
+    METER.expect({scope.name: 1})
+    if max_seconds:
+        METER.expect_end(max_seconds)
 
-        def show_progress(begun: int, taken: int) -> None:
-            if show is not None:
-                show(f"{scope.name}: run {begun:,} of {walks:,}, {counted(taken, 'step')}")
+    def show_progress(begun: int, taken: int) -> None:
+        METER.advance(scope.name, (begun - 1) / walks)
+        METER.show(f"{scope.name}: run {begun:,} of {walks:,}, {counted(taken, 'step')}")
 
-        report = simulate(
-            scope.build(),
-            walks=walks,
-            steps=steps,
-            seed=seed,
-            max_seconds=max_seconds,
-            progress=show_progress,
-        )
+    report = simulate(
+        scope.build(),
+        walks=walks,
+        steps=steps,
+        seed=seed,
+        max_seconds=max_seconds,
+        progress=show_progress,
+    )
+    METER.skip_rest()
     if folder is not None:
         save_walk(folder, scope, report)
     again = f"malachi-model simulate {shlex.quote(scope.name)} --walks {walks}"

@@ -18,6 +18,7 @@ from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted
 
@@ -51,6 +52,8 @@ class Simulating:
             stack.enter_context(REQUEST)
             tally, is_complete = self._play(playing)
         seconds = time.monotonic() - begun
+        METER.skip_rest()
+        METER.show("writing the report" if tally.failing is None else "shrinking the failing run")
         sampled = self.protocol.sampled(tally, is_complete=is_complete)
         failure = sampled.shrink_failure()
         saved = [sampled.save(failure, folder)] if failure and folder else []
@@ -79,9 +82,18 @@ class Simulating:
             raise CommandError(f"{self.shard} has no seeds: give more --walks", Exit.NOTHING)
         total = Tally()
         deadline = self.max_seconds and time.time() + self.max_seconds
+        amount = f"{self.max_seconds:g} s of" if count == ENDLESS else f"{len(seeds):,}"
+        METER.announce(
+            f"simulating {amount} random runs of the {self.protocol.adjective} protocol,"
+            f" from seed {self.first}"
+        )
+        if self.max_seconds:
+            METER.expect_end(self.max_seconds)
         while total.runs < len(seeds) and total.failing is None:
             some = seeds[total.runs : total.runs + ROUND]
             samples = random_runs.make_samples(self.protocol.sampler(), some, deadline)
+            later = len(seeds) - total.runs - len(some)
+            METER.expect({"later rounds": later, **{it: len(it.seeds) for it in samples}})
             tally = random_runs.play_all(samples, playing, total.runs)
             total = Tally.sum_of((total, tally))
             if tally.runs < len(some):

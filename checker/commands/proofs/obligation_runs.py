@@ -11,8 +11,8 @@ from malachi_model.checker.prove.obligations import (
 )
 from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup
 from malachi_model.checker.search.verdict_cache import prune_verdicts
-from malachi_model.checker.support import output
 from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 
 KEPT = "what is proved is kept until the code changes"
@@ -28,17 +28,18 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
         complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")
         prune_verdicts()
     reasons: list[object] = []
-    with output.progress_line() as show:
 
-        def note_result(result: Plain) -> None:
-            """Store the result of one proof obligation, and update the progress line."""
-            name = str(result["step"])
-            results[name] = result
-            if UNCACHED in result:
-                reasons.append(result.pop(UNCACHED))
-            if show is not None:
-                show(f"{len(results)} of {len(names)} steps, last: {name}")
+    def note_result(result: Plain) -> None:
+        """Store the result of one proof obligation, and update the meter."""
+        name = str(result["step"])
+        results[name] = result
+        if UNCACHED in result:
+            reasons.append(result.pop(UNCACHED))
+        METER.advance(name)
+        METER.show(f"{len(results)} of {len(names)} steps, last: {name}")
 
+    METER.expect(dict.fromkeys(left, 1))
+    with METER.running(f"{len(results)} of {len(names)} steps"):
         proof_run.prove_in_parallel(left, asked, defect, jobs, note_result)
     if reasons:
         complain(f"proofs are not cached: {reasons[0]}")

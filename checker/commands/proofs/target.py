@@ -1,5 +1,6 @@
 """`prove --protocol target`: runs the obligations, and reports the theorem or a counterexample."""
 
+import json
 import math
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -32,10 +33,10 @@ from malachi_model.checker.prove.target.narrowing import (
 )
 from malachi_model.checker.prove.target.obligations import ROLES, obligations
 from malachi_model.checker.prove.target.sampling import sample_named
-from malachi_model.checker.support import output
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 
 THEOREM = (
@@ -131,6 +132,7 @@ def prove_target(
 
     # All that runs edited code comes first, since a counterexample ends the proof.
     first = last.running(names) or names
+    _expect(names + samples)
     results = without_quiet_samples(prove_until_refuted(first + samples, asked, defect, jobs))
     rest = [name for name in names if name not in first]
     if rest and not _is_refuted(results):
@@ -138,6 +140,7 @@ def prove_target(
             results += try_runs()
         else:
             results += prove_until_refuted(rest, asked, defect, jobs)
+    METER.skip_rest()
     results.sort(key=lambda result: [*every, result["step"]].index(result["step"]))
     if not _is_refuted(results):
         _note_crashes(results, is_whole=not part)
@@ -229,17 +232,27 @@ def _rules_that_always_crash(results: Sequence[Any]) -> list[tuple[Any, RuleErro
     ]
 
 
+def _expect(names: Sequence[str]) -> None:
+    """Tell the meter of these obligations. Each takes about as long as it had paths last time."""
+    paths: dict[str, int] = {}
+    with suppress(OSError, ValueError, LookupError, TypeError):  # a damaged record is no record
+        recorded = json.loads(last_proof.PATH.read_bytes())["paths"]
+        paths = {name: int(recorded[name]) for name in names if name in recorded}
+    METER.expect({name: last_proof.FEW_PATHS + paths.get(name, 0) for name in names})
+
+
 def prove_until_refuted(
     names: list[str], asked: ProofSetup, defect: str | None, jobs: int, limit: float = math.inf
 ) -> list[Any]:
     """Return the results of obligations, until one is refuted or they took `limit` CPU seconds."""
     results: dict[str, Any] = {}
-    with output.progress_line() as show, suppress(_EndError):
+    _expect(names)
+    with METER.running(f"0 of {len(names)} obligations"), suppress(_EndError):
 
         def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
             results[result["step"]] = result
-            if show is not None:
-                show(f"{len(results)} of {len(names)} obligations, last: {result['step']}")
+            METER.advance(result["step"])
+            METER.show(f"{len(results)} of {len(names)} obligations, last: {result['step']}")
             is_late = sum(each["seconds"] for each in results.values()) >= limit
             if is_late or any(law["refuted"] for law in result["laws"]):
                 raise _EndError

@@ -77,6 +77,8 @@ class Searches(ExitStack):
         self.is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
         self._keys: dict[Job | Sample, str] = {}
         self._said: set[str] = set()
+        self.cached_samples: set[Sample] = set()
+        """The samples whose tallies came from the cache. A report says that itself."""
 
     @cached_property
     def _verdict_cache(self) -> VerdictCache | None:
@@ -128,6 +130,8 @@ class Searches(ExitStack):
         """Return a sample's cached tally or None, and keep its cache key for a later write."""
         described = type(sample).play, sample.repairs, sample.target, repr(sample.seeds)
         stored: Tally | None = self._cached_result(sample, described)
+        if stored is not None:
+            self.cached_samples.add(sample)
         return stored
 
     def untaken_branches(self) -> list[Probe] | None:

@@ -51,7 +51,7 @@ from malachi_model.checker.observe.simulation.seeded_run import (
     play,
 )
 from malachi_model.checker.observe.simulation.shrinking import ScheduleShrinker
-from malachi_model.checker.support import output
+from malachi_model.checker.support import progress
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
@@ -341,7 +341,8 @@ def test_shrinking_keeps_exactly_the_actions_and_faults_that_a_failure_needs(see
 
 
 def test_shrinking_shows_its_progress(capsys, monkeypatch):
-    monkeypatch.setattr(output, "QUIET_SECONDS", 0)
+    monkeypatch.setattr(progress, "QUIET_SECONDS", 0)
+    monkeypatch.delenv(progress.SWITCH)
 
     run(["cluster", "--seed=3", "--frontends=D02,reference", "--actions=12", "--faults=none"])
 
