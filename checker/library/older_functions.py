@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, replace
 from functools import wraps
+from inspect import Parameter, signature
 from types import FunctionType, MethodType
 from typing import Any
 
@@ -100,6 +101,20 @@ class OwnFunction:
                 f"revision 2 asks more of {self.rule} ({NEW_DUTIES[self.rule]}):"
                 " if yours is a copy from revision 1, copy it anew"
             )
+
+
+def without_later_arguments(function: Function, original: Function) -> Function:
+    """Return a function that ignores the optional arguments which its rule has gained since."""
+    kinds = [each.kind for each in signature(function).parameters.values()]
+    count = kinds.count(Parameter.POSITIONAL_ONLY) + kinds.count(Parameter.POSITIONAL_OR_KEYWORD)
+    if Parameter.VAR_POSITIONAL in kinds or count >= len(signature(original).parameters):
+        return function
+
+    @wraps(function, updated=())
+    def shortened(*values: object, **named: object) -> object:
+        return function(*values[:count], **named)
+
+    return shortened
 
 
 def completed_roles(roles: Roles) -> Roles:

@@ -7,6 +7,7 @@ from malachi_model.reference.target.messages import (
     RetireBroker,
     TooFewBrokers,
 )
+from malachi_model.reference.target.placement import most_domains
 from malachi_model.reference.target.values import Address, Membership, Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import AlreadyExists, Refusal
@@ -36,6 +37,26 @@ def apply(settings: Settings, membership: Membership, change: BrokerChange) -> M
             return after
 
 
+def can_do_without(
+    settings: Settings, before: Membership, after: Membership, suspects: frozenset[Broker]
+) -> bool:
+    """[TGT-58] Whether the brokers that a retirement leaves running can take each new segment.
+
+    A retirement cannot be undone. If dead brokers counted, it could stop all writes for good.
+    """
+    running = [broker for broker in after.in_service(settings) if broker not in suspects]
+    if len(running) < settings.replicas:
+        return False
+    now = before.applied_to(settings)
+    # Any topic can be bound to any policy. One that cannot be met today is no reason to refuse.
+    for policy in (settings.default_policy, *settings.policies.values()):
+        if policy.min_domains is not None:
+            possible = most_domains(now, policy, before.in_service(settings))
+            if most_domains(now, policy, running) < policy.min_domains <= possible:
+                return False
+    return True
+
+
 def count_absences(
     settings: Settings, absences: Absences, coordinator: Address, suspects: frozenset[Broker]
 ) -> Absences:
@@ -50,6 +71,13 @@ def count_absences(
         if count < settings.grace:
             counts[coordinator, broker] = count + 1
     return Map(counts)
+
+
+def absent(settings: Settings, absences: Absences) -> frozenset[Broker]:
+    """[TGT-23] Return the brokers that the coordinators agree to suspect."""
+    # A count reaches 2 only if no other coordinator has reached the broker for a whole tick.
+    enough = min(settings.grace, 2)
+    return frozenset(broker for (_, broker), count in absences.items() if count >= enough)
 
 
 def spared(

@@ -151,8 +151,10 @@ def ask(front: Frontend, job: Job) -> Wait:  # noqa: PLR0911 - one case for each
             return committing.ask(job, commit)
         case CheckHealth():
             return Wait(job, health.questions(front.settings, job.request, _survey_of(job)))
-        case GetCommitted() | AddVnode() | AddBroker() | RetireBroker() as operation:
+        case GetCommitted() | AddVnode() | AddBroker() as operation:
             return Wait(job, to_vnode=Forward(job.request, operation))
+        case RetireBroker() as retirement:
+            return Wait(job, to_vnode=Forward(job.request, retirement, front.suspects))
         case Roll(range_id):
             return Wait(job, to_vnode=Fetch(job.request, range_id.topic))
         case Describe(name):
@@ -264,8 +266,8 @@ def _survey_of(job: Job) -> health.Survey:
 def hear_fence(front: Frontend, fenced: Fenced) -> Stepped:
     """[TGT-18, TGT-19] Pass a replica's end to the jobs that are closing the segment."""
     closings = {
-        request: job.closing
-        for request, job in sorted(front.jobs.items())
+        job.request: job.closing
+        for job in oldest_first(front)
         if job.closing is not None and job.closing.segment.id == fenced.segment_id
     }
     if not closings:
@@ -292,9 +294,8 @@ def tick(front: Frontend, suspects: frozenset[Broker]) -> Stepped:
     """[TGT-45] Forget the views, give up on what has taken too long, and let each job ask again."""
     front = replace(front, suspects=suspects, views=Map())
     sends: Sends = ()
-    for request in sorted(front.jobs):
-        job = front.jobs[request]
-        job = replace(job, ticks=job.ticks + 1, silence=job.silence + 1)
+    for waiting in oldest_first(front):
+        job = replace(waiting, ticks=waiting.ticks + 1, silence=waiting.silence + 1)
         if job.closing is not None:
             # A tail may have been lost. The job asks for it again when it next hears the ends.
             job = replace(job, closing=closing.Closing(job.closing.segment))
@@ -310,6 +311,14 @@ def tick(front: Frontend, suspects: frozenset[Broker]) -> Stepped:
         front, sent = _advance(front, job, _time_out(front, job) if is_late else ask(front, job))
         sends += sent
     return front, sends
+
+
+def oldest_first(front: Frontend) -> list[Job]:
+    """[TGT-45] Return the jobs in the order in which they act: who has waited longest is first.
+
+    Their messages tend to arrive in that order, and the next segment may have room for only a few.
+    """
+    return sorted(front.jobs.values(), key=lambda job: (-job.ticks, job.request))
 
 
 def _time_out(front: Frontend, job: Job) -> Result:

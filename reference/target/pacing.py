@@ -22,6 +22,8 @@ class Transfer:
     tries: int
     ticks_left: int
     """For how long it counts as under way. At 0, the next source may be asked."""
+    age: int = 0
+    """How many ticks ago it was started."""
 
 
 Transfers = Map[SegmentId, Transfer]
@@ -65,14 +67,23 @@ def _review(
         report = None if inventory is None else inventory.copies.get(segment_id)
         if report is None or report.end < transfer.end:
             unfinished[segment_id] = transfer
-    arrived = len(transfers) - len(unfinished)
+    arrived = [each for segment_id, each in transfers.items() if segment_id not in unfinished]
     for segment_id, transfer in unfinished.items():
         if transfer.ticks_left > 0:
-            # While others arrive, this one is probably behind them on a slow link.
-            left = settings.healing_patience if arrived > 0 else transfer.ticks_left - 1
-            unfinished[segment_id] = replace(transfer, ticks_left=left)
+            is_queued = may_be_queued(transfer, arrived)
+            left = settings.healing_patience if is_queued else transfer.ticks_left - 1
+            unfinished[segment_id] = replace(transfer, ticks_left=left, age=transfer.age + 1)
     # The window follows what the links carry, so a long backlog heals fast where they are fast.
-    return Map(unfinished), settings.healing_window * (1 + arrived)
+    return Map(unfinished), settings.healing_window * (1 + len(arrived))
+
+
+def may_be_queued(transfer: Transfer, arrived: Iterable[Transfer]) -> bool:
+    """[TGT-65] Whether a transfer may be waiting on a slow link behind one that has just arrived.
+
+    A later transfer says nothing about it. A busy cluster always has later ones, so a transfer that
+    was lost would count as under way for ever.
+    """
+    return any(other.age >= transfer.age for other in arrived)
 
 
 def _start(

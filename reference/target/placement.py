@@ -1,6 +1,7 @@
 """Where copies belong: the replicas of a new segment, and the next move of healing."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
 from malachi_model.reference.placing import domains_covered, ranking
 from malachi_model.reference.target.values import Disk, Policy, Segment, Settings
@@ -9,11 +10,15 @@ from malachi_model.spec.vocabulary import Broker, SegmentId
 
 
 def choose_brokers(
-    settings: Settings, policy: Policy, segment_id: SegmentId, suspects: Collection[Broker]
+    settings: Settings,
+    policy: Policy,
+    segment_id: SegmentId,
+    suspects: Collection[Broker],
+    disputed: Collection[Broker] = (),
 ) -> tuple[Broker, ...] | InsufficientDomains:
     """[TGT-23] Choose the brokers of a new segment; the first is its primary.
 
-    Each choice prefers a broker that is not suspected, then a new domain, then the segment's
+    Each choice takes the broker with the highest `merit`, and among equals follows the segment's
     ranking. Suspected brokers fill the set if need be: with a smaller set, a single disk could
     acknowledge a record.
     """
@@ -22,10 +27,7 @@ def choose_brokers(
     while len(chosen) < settings.replicas:
         best = max(
             others,
-            key=lambda broker: (
-                broker not in suspects,
-                _domains(settings, policy, [*chosen, broker]),
-            ),
+            key=lambda broker: merit(settings, policy, [*chosen, broker], suspects, disputed),
         )
         chosen.append(best)
         others.remove(best)
@@ -33,6 +35,44 @@ def choose_brokers(
     if policy.min_domains is not None and covered < policy.min_domains:
         return InsufficientDomains(covered, policy.min_domains)
     return tuple(chosen)
+
+
+class Merit(NamedTuple):
+    """What speaks for a broker as the next replica, the most important reason first."""
+
+    keeps_policy: bool
+    is_usable: bool
+    domains: int
+    is_unsuspected: bool
+
+
+def merit(
+    settings: Settings,
+    policy: Policy,
+    brokers: Sequence[Broker],
+    suspects: Collection[Broker],
+    disputed: Collection[Broker],
+) -> Merit:
+    """[TGT-23] Rate the last of some brokers as the next replica after the others.
+
+    The `disputed` brokers are those of the `suspects` that only the frontend suspects.
+    """
+    *earlier, broker = brokers
+    domains = _domains(settings, policy, brokers)
+    # Once a majority is chosen, a hard policy comes before suspicion. Otherwise a spare broker in
+    # one rack would take the place of a restarting one in another, and the segment be refused.
+    has_majority = len(earlier) > settings.replicas // 2
+    reachable = domains + settings.replicas - len(brokers)
+    keeps_policy = not has_majority or reachable >= (policy.min_domains or 0)
+    # A frontend only has to reach the primary. If it could keep a follower away, then a coordinator
+    # that reaches this broker would close one segment after another to bring it in.
+    is_usable = broker not in suspects or (len(earlier) > 0 and broker in disputed)
+    return Merit(keeps_policy, is_usable, domains, broker not in suspects)
+
+
+def most_domains(settings: Settings, policy: Policy, brokers: Iterable[Broker]) -> int:
+    """[TGT-58] Return how many domains a segment on some of these brokers can span."""
+    return min(settings.replicas, _domains(settings, policy, brokers))
 
 
 def best_move(

@@ -29,7 +29,7 @@ def ask(job: Job, produce: Produce, suspects: frozenset[Broker]) -> Wait:
     if job.segment is not None:
         return Wait(job, to_vnode=Fetch(job.request, produce.topic, job.segment.id))
     key = produce.records[0].key
-    return Wait(job, to_vnode=OpenSegment(job.request, produce.topic, key, suspects))
+    return Wait(job, to_vnode=OpenSegment(job.request, produce.topic, key, suspects, job.ticks))
 
 
 def divide(job: Job, produce: Produce, view: Topic) -> tuple[Job, ...]:

@@ -46,6 +46,7 @@ def open_segment(
     key: bytes | None,
     suspects: Collection[Broker],
     now: int,
+    disputed: Collection[Broker] = (),
 ) -> Topic | Refusal:
     """[TGT-22] Open a segment in a key's range, unless it or an ancestor has an active one."""
     range_id = topic.range_for(key)
@@ -57,7 +58,7 @@ def open_segment(
         return topic
     log = topic.logs[range_id]
     segment_id = SegmentId(range_id, Sequence(log.next_seq))
-    brokers = choose_brokers(settings, settings.policy_of(topic), segment_id, suspects)
+    brokers = choose_brokers(settings, settings.policy_of(topic), segment_id, suspects, disputed)
     if isinstance(brokers, Refusal):
         return brokers
     head = Segment(segment_id, log.edge, tuple(disks[broker] for broker in brokers), now)

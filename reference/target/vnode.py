@@ -40,6 +40,7 @@ from malachi_model.reference.target.messages import (
     Routed,
     Send,
     Sends,
+    TooFewBrokers,
     ToVnode,
     View,
 )
@@ -74,6 +75,10 @@ class Proposal:
     waiting: frozenset[tuple[Address, RequestId]] = frozenset()
     """The requests that wait for this segment, with their frontends."""
     ticks: int = 0
+    disputed: frozenset[Broker] = frozenset()
+    """Those of the suspects that only the frontend suspected."""
+    waited: Map[RequestId, int] = Map()
+    """For each waiting request, how many ticks it had waited at its frontend when it came here."""
 
     @property
     def silent(self) -> list[Disk]:
@@ -189,8 +194,8 @@ def serve(vnode: Vnode, sender: Address, message: Routed, now: int) -> Stepped:
         assert request is not None
         return split(vnode, sender, request, subject.vnode)
     if isinstance(subject, BrokerChange):
-        assert request is not None
-        return change_brokers(vnode, sender, request, subject)
+        assert isinstance(message, Forward)
+        return change_brokers(vnode, sender, message.request, subject, message.suspects)
     if isinstance(message, OpenSegment):
         return propose(vnode, sender, message, now)
 
@@ -222,7 +227,10 @@ def _decide(  # noqa: PLR0911 - one case for each message
             if not may_list(vnode, message.new):
                 return entry, None
             return replace(entry, topic=topics.move_replica(topic, message)), None
-        case Expire(segment_id):
+        case Expire(segment_id, version):
+            if version is not None and version != topic.version:
+                # The topic may have another policy by now. The coordinator will look again.
+                return entry, None
             return replace(entry, topic=topics.expire(topic, segment_id)), None
         case Operate():
             return operate(entry, message)
@@ -248,9 +256,9 @@ def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> 
     """
     request, key = message.request, message.key
     topic = _entry_of(vnode, message.topic).topic
-    suspects = message.suspects | vnode.avoided
+    suspects, disputed = weigh_suspects(vnode, message.suspects)
     settings = vnode.membership.applied_to(vnode.settings)
-    opened = topics.open_segment(settings, vnode.disks, topic, key, suspects, now)
+    opened = topics.open_segment(settings, vnode.disks, topic, key, suspects, now, disputed)
     if isinstance(opened, Refusal):
         return vnode, (Send(frontend, Decided(request, opened)),)
     head = _new_head(topic, opened, key)
@@ -260,11 +268,35 @@ def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> 
     # An earlier proposal stays, or frontends with different suspects could replace it for ever.
     proposal = vnode.proposals.get(head.id.range_id)
     if proposal is None:
-        proposal = Proposal(vnode.next_proposal, head, key, suspects)
+        proposal = Proposal(vnode.next_proposal, head, key, suspects, disputed=disputed)
         vnode = replace(vnode, next_proposal=vnode.next_proposal + 1)
-    proposal = replace(proposal, waiting=proposal.waiting | {(frontend, request)})
+    if (frontend, request) not in proposal.waiting:
+        waiting = proposal.waiting | {(frontend, request)}
+        waited = proposal.waited.set(request, message.ticks)
+        proposal = replace(proposal, waiting=waiting, waited=waited)
     probes = tuple(Send(disk.broker, Probe(disk, proposal.number)) for disk in proposal.silent)
     return _with_proposal(vnode, proposal), probes
+
+
+def weigh_suspects(
+    vnode: Vnode, of_frontend: frozenset[Broker]
+) -> tuple[frozenset[Broker], frozenset[Broker]]:
+    """[TGT-23] Return the suspects for a new segment, and those that only the frontend has."""
+    # A coordinator would close each segment that has a broker which it cannot reach.
+    confirmed = vnode.avoided | brokers.absent(vnode.settings, vnode.absences)
+    if vnode.settings.grace == 0:
+        # The vnode then counts no absences, so it cannot know that a coordinator disagrees.
+        return of_frontend | confirmed, frozenset()
+    return of_frontend | confirmed, of_frontend - confirmed
+
+
+def in_order_of_arrival(proposal: Proposal) -> list[tuple[Address, RequestId]]:
+    """[TGT-55] Return the requests that wait for a proposal, as they arrived at their frontends.
+
+    A segment may be full after a few batches. In the order of their names, the same producers would
+    come too late for each segment.
+    """
+    return sorted(proposal.waiting, key=lambda each: (-proposal.waited.get(each[1], 0), each))
 
 
 def count_present(vnode: Vnode, message: Present, now: int) -> Stepped:
@@ -285,7 +317,8 @@ def open_head(vnode: Vnode, proposal: Proposal, now: int) -> Stepped:
     range_id, key = proposal.head.id.range_id, proposal.key
     entry = _entry_of(vnode, range_id.topic)
     settings = vnode.membership.applied_to(vnode.settings)
-    opened = topics.open_segment(settings, vnode.disks, entry.topic, key, proposal.suspects, now)
+    suspects, disputed = proposal.suspects, proposal.disputed
+    opened = topics.open_segment(settings, vnode.disks, entry.topic, key, suspects, now, disputed)
     head = replace(proposal.head, opened_at=now)
     if isinstance(opened, Refusal) or _new_head(entry.topic, opened, key) != head:
         # Since the proposal, the range was retired, or the policy or the brokers have changed, or
@@ -293,12 +326,9 @@ def open_head(vnode: Vnode, proposal: Proposal, now: int) -> Stepped:
         return _drop(vnode, [proposal])
     entries = vnode.entries.set(range_id.topic, replace(entry, topic=opened))
     view = views.brief(opened)
-    answers = [
-        Send(frontend, View(request, view)) for frontend, request in sorted(proposal.waiting)
-    ]
-    return replace(vnode, entries=entries, proposals=vnode.proposals.delete(range_id)), tuple(
-        answers
-    )
+    waiting = in_order_of_arrival(proposal)
+    answers = tuple(Send(frontend, View(request, view)) for frontend, request in waiting)
+    return replace(vnode, entries=entries, proposals=vnode.proposals.delete(range_id)), answers
 
 
 def drop_unanswered(vnode: Vnode) -> Stepped:
@@ -326,8 +356,8 @@ def _drop(vnode: Vnode, proposals: Iterable[Proposal]) -> Stepped:
     waiting: list[tuple[Address, RequestId]] = []
     for proposal in proposals:
         vnode = replace(vnode, proposals=vnode.proposals.delete(proposal.head.id.range_id))
-        waiting += proposal.waiting
-    again = [Send(frontend, Moved(request, vnode.ring)) for frontend, request in sorted(waiting)]
+        waiting += in_order_of_arrival(proposal)
+    again = [Send(frontend, Moved(request, vnode.ring)) for frontend, request in waiting]
     return vnode, tuple(again)
 
 
@@ -465,7 +495,11 @@ def may_list(vnode: Vnode, disk: Disk) -> bool:
 
 
 def change_brokers(
-    vnode: Vnode, frontend: Address, request: RequestId, change: BrokerChange
+    vnode: Vnode,
+    frontend: Address,
+    request: RequestId,
+    change: BrokerChange,
+    suspects: frozenset[Broker] = frozenset(),
 ) -> Stepped:
     """[TGT-58] Decide a change of the brokers once, and tell the other vnodes."""
     latest = vnode.decided.get(request.client)
@@ -473,7 +507,14 @@ def change_brokers(
         # A repeated message must not succeed after the client was told no.
         is_awaited = request.number == latest[0]
         return vnode, (Send(frontend, Decided(request, latest[1])),) if is_awaited else ()
-    changed = brokers.apply(vnode.settings, vnode.membership, change)
+    settings, before = vnode.settings, vnode.membership
+    changed = brokers.apply(settings, before, change)
+    if (
+        not isinstance(changed, Refusal)
+        and changed.retired != before.retired
+        and not brokers.can_do_without(settings, before, changed, suspects)
+    ):
+        changed = TooFewBrokers()
     result = changed if isinstance(changed, Refusal) else Ok()
     vnode = replace(vnode, decided=vnode.decided.set(request.client, (request.number, result)))
     answer = Send(frontend, Decided(request, result))

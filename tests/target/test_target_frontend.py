@@ -83,8 +83,8 @@ FENCES = to_all(Fence(HEAD))
 FETCH = [Send("v1", Fetch(P, "t", S0))]
 
 
-def opening(*suspects, request=P):
-    return [Send("v1", OpenSegment(request, "t", b"k", frozenset(suspects)))]
+def opening(*suspects, request=P, ticks=0):
+    return [Send("v1", OpenSegment(request, "t", b"k", frozenset(suspects), ticks))]
 
 
 def appending(head, request=P):
@@ -430,8 +430,8 @@ def test_a_job_asks_at_each_tick_until_its_timeout():
     """[TGT-45]"""
     node = working_on(BATCH, timeout=3)
 
-    assert node.on(Tick(NOW, frozenset({"b2"}))) == opening("b2")
-    assert node.on(Tick(NOW)) == opening()
+    assert node.on(Tick(NOW, frozenset({"b2"}))) == opening("b2", ticks=1)
+    assert node.on(Tick(NOW)) == opening(ticks=2)
     assert node.on(Tick(NOW)) == told(Unavailable())
     assert node.on(Tick(NOW)) == []
 
@@ -444,7 +444,7 @@ def test_a_silent_primary_is_given_up_and_avoided():
     assert node.gets(View(P, topic(HEAD))) == appending(HEAD)
     assert node.on(Tick(NOW)) == FETCH
     assert node.gets(View(P, topic(HEAD))) == FENCES
-    assert node.gets(Absent(P, S0)) == opening("b1")
+    assert node.gets(Absent(P, S0)) == opening("b1", ticks=2)
 
 
 def test_patience_begins_anew_with_the_next_head():

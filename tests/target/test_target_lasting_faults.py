@@ -53,7 +53,7 @@ def test_a_head_opens_beside_brokers_that_only_the_vnode_cannot_reach():
         return stage.produce("a")
 
     assert isinstance(result(), Placement)
-    with edited("vnode", "message.suspects | vnode.avoided", "message.suspects"):
+    with edited("vnode", "vnode.avoided | brokers", "brokers"):
         assert result() == Unavailable()
 
 

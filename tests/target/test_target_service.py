@@ -131,7 +131,7 @@ def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
 
 
 def test_a_placement_that_ignores_warnings_is_harm():
-    with edited("placement", "broker not in suspects,", "True,"):
+    with edited("placement", "[*chosen, broker], suspects,", "[*chosen, broker], (),"):
         stage = two_dead_brokers()
         stage.begin(batch("a"))
 
@@ -143,10 +143,11 @@ def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
         assert served(head_on_replaced_disks()).broken == UNSERVED
 
 
-def test_no_service_is_due_if_the_live_brokers_are_retired_and_the_dead_ones_are_not():
-    stage = two_dead_brokers()
+def test_no_service_is_due_if_live_brokers_are_retired_before_anybody_suspects_the_dead_ones():
+    stage = Stage(brokers=5)
+    for broker in ("b4", "b5"):
+        stage.do(Stop(broker, is_final=True))
     for broker in sorted(set(stage.network.layout.brokers) - stage.network.dead)[:2]:
-        assert served(stage).was_due
         stage.ask(RetireBroker(broker))
 
     run = served(stage)

@@ -161,11 +161,17 @@ def test_a_sealed_or_deleted_topic_gets_no_head(command, refusal):
     assert answer(listing(topic(commands=[command])), open_segment()) == Decided(P, refusal)
 
 
-def placed(*suspects, racks="abcd", policy=SETTINGS.default_policy):
-    """The brokers of a first segment as places in its ranking, or the refusal."""
+def placed(*suspects, racks="abcd", policy=SETTINGS.default_policy, absent=(), grace=8):
+    """The brokers of a first segment as places in its ranking, or the refusal.
+
+    The frontend has the `suspects`, and a coordinator has reported the `absent` ones twice.
+    """
     attributes = Map((name, Map(rack=rack)) for name, rack in zip(RANKED, racks, strict=True))
     disks = (B1, B2, B3, B4)
-    node = listing(topic(), first_disks=disks, attributes=attributes, default_policy=policy)
+    settings = {"first_disks": disks, "attributes": attributes, "default_policy": policy}
+    node = listing(topic(), grace=grace, **settings)
+    for _ in range(2):
+        node.gets(ListTopics(node.state.ring, frozenset(RANKED[place] for place in absent)), "c1")
     reply = opened(node, *(RANKED[place] for place in suspects))
     if isinstance(reply, Decided):
         return reply.result
@@ -182,7 +188,22 @@ def test_suspected_brokers_come_last_and_still_fill_the_set():
 def test_a_new_domain_comes_before_the_ranking_and_after_suspicion():
     """[TGT-23]"""
     assert placed(racks="aaab", policy=Policy("rack")) == [0, 3, 1]
-    assert placed(3, racks="aaab", policy=Policy("rack")) == [0, 1, 2]
+    assert placed(3, absent=[3], racks="aaab", policy=Policy("rack")) == [0, 1, 2]
+    assert placed(absent=[3], racks="aaab", policy=Policy("rack")) == [0, 1, 2]
+
+
+def test_a_broker_that_only_the_frontend_suspects_may_add_a_domain_as_a_follower():
+    """[TGT-23]"""
+    assert placed(0, racks="baaa", policy=Policy("rack")) == [1, 0, 2]
+    assert placed(0, racks="baaa", policy=Policy("rack"), grace=0) == [1, 2, 3]
+
+
+def test_a_hard_policy_takes_a_suspected_broker_only_beside_a_majority_that_is_not():
+    """[TGT-23]"""
+    hard = Policy("rack", 3)
+
+    assert placed(2, absent=[2], racks="abca", policy=hard) == [0, 1, 2]
+    assert placed(1, 2, absent=[1, 2], racks="abca", policy=hard) == InsufficientDomains(2, 3)
 
 
 def test_a_hard_policy_refuses_a_set_in_too_few_domains():

@@ -293,18 +293,20 @@ class Pacer {
   constructor({ healing_window, healing_patience }) {
     this.window = Number(healing_window);
     this.patience = Number(healing_patience);
-    this.transfers = new Map(); // by segment: { end, tries, ticksLeft }
+    this.transfers = new Map(); // by segment: { end, tries, ticksLeft, age }
   }
 
   /** Those of the wanted tails that leave at this tick, each with its one source. */
   tick(wanted, copies) {
-    const arrivals = this.forgetArrived(copies);
-    // After an arrival, the others are probably behind it on a slow link.
+    const arrived = this.forgetArrived(copies);
     for (const transfer of this.underWay()) {
-      transfer.ticksLeft = arrivals > 0 ? this.patience : transfer.ticksLeft - 1;
+      // It may be behind an earlier transfer on a slow link. A later one says nothing about it.
+      const mayBeQueued = arrived.some(({ age }) => age >= transfer.age);
+      transfer.ticksLeft = mayBeQueued ? this.patience : transfer.ticksLeft - 1;
+      transfer.age += 1;
     }
     this.forgetUnwanted(wanted);
-    const room = Math.max(0, this.window * (arrivals + 1) - this.underWay().length);
+    const room = Math.max(0, this.window * (arrived.length + 1) - this.underWay().length);
     return this.queueOf(wanted).slice(0, room).map((tail) => this.begin(tail));
   }
 
@@ -316,11 +318,11 @@ class Pacer {
     return this.transfers.get(keyOf(segment.id)) ?? { tries: 0, ticksLeft: 0 };
   }
 
-  /** Returns how many have arrived. */
+  /** Returns the transfers that have arrived. */
   forgetArrived(copies) {
     const arrived = [...this.transfers].filter(([key, { end }]) => copies.get(key)?.end >= end);
     for (const [key] of arrived) this.transfers.delete(key);
-    return arrived.length;
+    return arrived.map(([, transfer]) => transfer);
   }
 
   /** A late transfer that is still wanted stays, because its tries choose the next source. */
@@ -343,7 +345,8 @@ class Pacer {
   begin(tail) {
     const { id, seal } = tail.segment;
     const { tries } = this.transferOf(tail);
-    this.transfers.set(keyOf(id), { end: seal.end, tries: tries + 1, ticksLeft: this.patience });
+    const transfer = { end: seal.end, tries: tries + 1, ticksLeft: this.patience, age: 0 };
+    this.transfers.set(keyOf(id), transfer);
     return { ...tail, source: tail.sources[tries % tail.sources.length] };
   }
 }
@@ -427,17 +430,23 @@ class Coordinator {
 
   tendTopic(view, tick) {
     const review = new Review(this, tick, view);
-    const { logs, metadata } = view.topic;
-    return logs.flatMap(([id, log]) => this.tendLog(log, lookUp(metadata.ranges, id), review));
+    const { topic } = view;
+    return topic.logs.flatMap(([id, log]) =>
+      this.tendLog(topic, log, lookUp(topic.metadata.ranges, id), review),
+    );
   }
 
   /** [TGT-46] Close, expire and heal. Returns the tails that healing wants. */
-  tendLog({ segments }, range, review) {
+  tendLog(topic, { segments }, range, review) {
     const head = segments.find(({ seal }) => seal === null);
     if (head && review.isDue(head, range)) this.close(head);
     const sealed = segments.filter(({ seal }) => seal !== null);
     const count = review.countExpired(sealed, range);
-    if (count > 0) this.sendToOwner({ type: "Expire", segment_id: sealed[count - 1].id });
+    if (count > 0) {
+      // The vnode refuses if the topic may have another policy by now. A deleted range needs none.
+      const version = range ? topic.version : null;
+      this.sendToOwner({ type: "Expire", segment_id: sealed[count - 1].id, version });
+    }
     return sealed.slice(count).flatMap((segment) => this.heal(segment, review.wantedMove(segment)));
   }
 

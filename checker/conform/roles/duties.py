@@ -6,6 +6,7 @@ none of them. What the chapter leaves free stays free: the pace, the sources, an
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from malachi_model.checker.conform.roles.evidence import Evidence, Flaw
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
@@ -13,6 +14,7 @@ from malachi_model.checker.conform.roles.positions import name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import comparison
 from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.revisions import module_in
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS
 from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target import coordinator
@@ -44,6 +46,8 @@ class Reports:
 
     node: Coordinator
     tick: Tick
+    rules: Any
+    """The module `coordinator` of the program's revision."""
 
     def listing(self, segment_id: SegmentId) -> tuple[Topic, Segment | None]:
         """Return the view of a segment's topic, which may be empty, and the segment in it."""
@@ -89,14 +93,17 @@ class Reports:
         copies = self.copies(head)
         ends = {copies[disk].end if disk in copies else None for disk in head.replicas}
         is_doubtful = bool(self.tick.suspects) or None in ends or len(ends) > 1
-        return is_doubtful or coordinator.must_close(self.node, topic, head, self.tick)
+        return is_doubtful or self.rules.must_close(self.node, topic, head, self.tick)
 
     def flaws(self, send: m.Send) -> Iterator[Flaw]:
         """Yield why these reports do not allow an order about a sealed segment."""
         match send.message:
             case m.Expire(segment_id):
                 if not any(_does_for(due, send) for due in self._orders()):
-                    yield Flaw("TGT-50", "lets a segment expire that is within its limits")
+                    yield Flaw(
+                        "TGT-50",
+                        "is not due by the limits and the version of the topic",
+                    )
             case m.Remove(_, moves) if moves is not None:
                 if send not in self._orders():
                     yield Flaw(
@@ -128,7 +135,8 @@ class Reports:
             yield Flaw("TGT-48, TGT-60", f"makes a copy on {order.to}, which no best move needs")
 
     def _orders(self) -> m.Sends:
-        return coordinator.tick(self.node, self.tick)[1]
+        orders: m.Sends = self.rules.tick(self.node, self.tick)[1]
+        return orders
 
 
 class Duties(Evidence):
@@ -140,6 +148,7 @@ class Duties(Evidence):
 
     def __init__(self, program: ProgramNode) -> None:
         super().__init__(program)
+        self.rules = module_in(program.revision, coordinator)
         self.ticks = 0
         self.last: Reports | None = None
         """Those of the last tick at which it has acted."""
@@ -160,7 +169,7 @@ class Duties(Evidence):
             self.ticks += 1
             if not sends:
                 return node, sends  # When a node ticks is its own choice.
-            self.last = Reports(node, event)
+            self.last = Reports(node, event, self.rules)
         after, due = self.reference.coordinator(node, event)
         if isinstance(event, Delivery) and isinstance(event.message, m.View):
             self.viewed_from.add((event.sender, event.message.topic.name))
@@ -184,7 +193,7 @@ class Duties(Evidence):
         if isinstance(event, Delivery):
             # It may act on a report at once.
             suspects = frozenset() if self.last is None else self.last.tick.suspects
-            known.append(Reports(after, Tick(event.now, suspects)))
+            known.append(Reports(after, Tick(event.now, suspects), self.rules))
         for reports in known:
             for topic in reports.node.views.values():
                 heads = filter(None, (log.head for log in topic.logs.values()))
@@ -259,7 +268,7 @@ class Duties(Evidence):
                 for log in topic.logs.values()
                 for segment in log.segments
                 if segment.seal is not None
-                for send in coordinator.heal(node, topic, segment, suspects)
+                for send in self.rules.heal(node, topic, segment, suspects)
             )
         orders = {it for _, it in due if isinstance(it, m.SendTail)}
         if len(orders) != 1:
@@ -279,7 +288,7 @@ def _does_for(send: m.Send, due: m.Send) -> bool:
     match send.message, due.message:
         case m.RecordSeal(_, sealed), m.RecordSeal(_, head):
             return sealed == head  # Any end will do for which it has the evidence.
-        case m.Expire(last), m.Expire(wanted):
+        case m.Expire(last, version), m.Expire(wanted, needed) if needed in (None, version):
             return last.range_id == wanted.range_id and last.seq >= wanted.seq
         case m.Remove(last, None), m.Remove(wanted, None) if send.to == due.to:
             return last.range_id == wanted.range_id and last.seq >= wanted.seq

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Forward | m.ListCopies | m.Response
 """The messages that a job may send for the first time only when they are due."""
+WITH_SUSPECTS = m.OpenSegment | m.Forward
 LATER_CLAUSES: dict[type, str] = {
     m.Produce: "TGT-61",
     m.Consume: "TGT-62, TGT-63",
@@ -194,7 +195,7 @@ class JobShadows(Evidence):
             clause, flaw = "TGT-35", "is for a request that has no job"
         elif isinstance(message, DECISIVE) and request not in addressed:
             clause, flaw = "TGT-37", "follows from no reply to its own request"
-        elif isinstance(message, m.OpenSegment) and not all(map(self._may_doubt, message.suspects)):
+        elif isinstance(message, WITH_SUSPECTS) and not all(map(self._may_doubt, message.suspects)):
             clause, flaw = "TGT-45", "suspects a broker without a recent reason"
         else:
             return
@@ -274,10 +275,9 @@ class JobShadows(Evidence):
         if isinstance(event, Tick):
             # The order of jobs is free, so one need not know whom another gives up at this tick.
             due = tuple(
-                m.Send(
-                    to,
-                    replace(it, suspects=event.suspects) if isinstance(it, m.OpenSegment) else it,
-                )
+                m.Send(to, replace(it, suspects=it.suspects & event.suspects))
+                if isinstance(it, WITH_SUSPECTS)
+                else m.Send(to, it)
                 for to, it in due
             )
         return Outcome(Jobs(after.jobs, after.parts), due, after.suspects)
@@ -439,7 +439,7 @@ def _normal(message: m.Message) -> m.Message:
 def _does_for(message: m.Message, due: m.Message) -> bool:
     """Whether a message is the one that is due, up to the free choices."""
     match message, due:
-        case m.OpenSegment() as got, m.OpenSegment() as wanted:
+        case (m.OpenSegment() | m.Forward()) as got, (m.OpenSegment() | m.Forward()) as wanted:
             return got == replace(wanted, suspects=wanted.suspects | got.suspects)
         case m.RecordSeal() as seal, m.RecordSeal(request, segment_id):
             # Any end will do for which it has the evidence.

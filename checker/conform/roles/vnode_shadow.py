@@ -1,19 +1,19 @@
 """The shadow of a vnode, which adopts the brokers and the numbers that the program chooses."""
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
 from malachi_model.checker.model.network.nodes import Event
+from malachi_model.checker.model.network.revisions import has_field, module_in
 from malachi_model.checker.model.network.truth import segment_name
 from malachi_model.checker.model.network.wording import segment_text
-from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target import vnode
+from malachi_model.reference.target import placement, vnode
 from malachi_model.reference.target.events import Start, Tick
-from malachi_model.reference.target.placement import choose_brokers
+from malachi_model.reference.target.placement import Merit
 from malachi_model.reference.target.ring import subject_of
 from malachi_model.reference.target.values import (
     Disk,
@@ -33,11 +33,21 @@ OPENING = (m.OpenSegment, m.Present)
 """The messages that change no topic while a head is only proposed."""
 
 
+class Suspicion(NamedTuple):
+    """The brokers that a vnode has to avoid for a new segment."""
+
+    suspects: frozenset[Broker]
+    disputed: frozenset[Broker] | None
+    """None before revision 3, in which placement knew only suspects and domains."""
+
+
 class VnodeShadow(Shadow[Vnode]):
     """A vnode may choose among equal brokers, show more in a view, and repeat what a tick sends."""
 
     def __init__(self, program: ProgramNode) -> None:
         super().__init__(program)
+        self.revision = program.revision
+        self.has_disputes = has_field(program.revision, Proposal, "disputed")
         self.proposed_at: dict[int, Vnode] = {}
         """The shadow before each proposal that the program has ever made, by its number."""
         self.opening: m.OpenSegment | None = None
@@ -56,7 +66,7 @@ class VnodeShadow(Shadow[Vnode]):
             assert range_id is not None
             head = topic.logs[range_id].segments[-1]
             chosen = _shown(head.id, sends) or head
-            self._check_placement(node, chosen, asked.suspects)
+            self._check_placement(node, chosen, Suspicion(asked.suspects, None))
             return _with_replicas(after, due, chosen)
         for range_id, proposal in after.proposals.items():
             if range_id not in node.proposals:
@@ -83,8 +93,9 @@ class VnodeShadow(Shadow[Vnode]):
         disks = [it.disk for it in probes if it.proposal == number]
         if set(disks) != set(head.replicas):
             # Their order shows only when the head opens. Until then, the best one counts.
-            head = replace(head, replicas=_best_first(node, head.id, disks, proposal.suspects))
-            self._check_placement(node, head, proposal.suspects)
+            suspicion = self._suspicion_of(proposal)
+            head = replace(head, replicas=_best_first(node, head.id, disks, suspicion))
+            self._check_placement(node, head, suspicion)
         adopted = after.proposals.set(head.id.range_id, replace(proposal, number=number, head=head))
         due = tuple(m.Send(disk.broker, m.Probe(disk, number)) for disk in head.replicas)
         return replace(after, proposals=adopted), due
@@ -99,20 +110,27 @@ class VnodeShadow(Shadow[Vnode]):
         has_changed = placed_by != _placed_by(self.proposed_at[proposal.number], head.id)
         # The reference opens a head only on its own choice. After a change of the brokers or of the
         # policy, only the program knows whether its choice is still the same.
-        brokers = choose_brokers(settings, policy, head.id, proposal.suspects)
+        suspicion = self._suspicion_of(proposal)
+        avoided = suspicion if self.has_disputes else (suspicion.suspects,)
+        choose_brokers = module_in(self.revision, placement).choose_brokers
+        brokers = choose_brokers(settings, policy, head.id, *avoided)
         if not isinstance(brokers, tuple) or (shown is None and has_changed):
             brokers = ()
         own = replace(head, replicas=tuple(node.disks[broker] for broker in brokers))
-        after, due = vnode.open_head(node, replace(proposal, head=own), now)
+        open_head = module_in(self.revision, vnode).open_head
+        after, due = open_head(node, replace(proposal, head=own), now)
         if after.entries is node.entries:
             return after, due
         if shown is not None and set(shown.replicas) == set(head.replicas):
-            self._check_placement(node, shown, proposal.suspects)
+            self._check_placement(node, shown, suspicion)
             head = shown
         return _with_replicas(after, due, head)
 
-    def _check_placement(self, node: Vnode, head: Segment, suspects: frozenset[Broker]) -> None:
-        if (flaw := _flaw_in_placement(node, head, suspects)) is not None:
+    def _suspicion_of(self, proposal: Proposal) -> Suspicion:
+        return Suspicion(proposal.suspects, proposal.disputed if self.has_disputes else None)
+
+    def _check_placement(self, node: Vnode, head: Segment, suspicion: Suspicion) -> None:
+        if (flaw := _flaw_in_placement(node, head, suspicion)) is not None:
             harm = f"{self.name} gives {segment_name(head.id)} {flaw}"
             raise ClauseError("TGT-23", harm, [f"it lists {segment_text(head)}"])
 
@@ -161,7 +179,10 @@ class VnodeShadow(Shadow[Vnode]):
             yield m.ListTopics(frozenset())
         else:
             # A coordinator that does not suspect a broker would end its absence for all (TGT-60).
-            absent = frozenset({*node.disks, *(broker for _, broker in node.absences)})
+            absent = frozenset(broker for _, broker in node.absences)
+            if not self.has_disputes:
+                # This tests the counts of all brokers. Later, they would also change placement.
+                absent |= frozenset(node.disks)
             yield m.ListTopics(frozenset(), frozenset() if isinstance(event, Start) else absent)
             if isinstance(cause_of(event), Start | m.Handover | m.Formatted | m.Members):
                 yield m.Audit(RequestId(PROBE, len(self.sent)))
@@ -230,43 +251,48 @@ def _placed_by(node: Vnode, segment_id: SegmentId) -> tuple[Settings, Policy]:
     return settings, settings.policy_of(node.entries.get(name, m.Entry(Topic(name))).topic)
 
 
+REASONS = ("is needed for `min_domains`", "is not suspected", "adds a domain", "is not suspected")
+"""Why one broker is better than another, for each field of `Merit`."""
+
+
 def _merits(
-    node: Vnode, segment_id: SegmentId, earlier: Sequence[Disk], suspects: frozenset[Broker]
-) -> dict[Disk, tuple[bool, int]]:
-    """Return the disks that can be the next replica: whether each is trusted, and the domains."""
+    node: Vnode, segment_id: SegmentId, earlier: Sequence[Disk], suspicion: Suspicion
+) -> dict[Disk, Merit]:
+    """Return the disks that can be the next replica, each with what speaks for it."""
     settings, policy = _placed_by(node, segment_id)
+    if suspicion.disputed is None:
+        policy = replace(policy, min_domains=None)
     taken = [disk.broker for disk in earlier]
+    suspects, disputed = suspicion.suspects, suspicion.disputed or frozenset()
     return {
-        node.disks[broker]: (
-            broker not in suspects,
-            domains_covered([*taken, broker], policy.spread_by, settings.attributes),
-        )
+        node.disks[broker]: placement.merit(settings, policy, [*taken, broker], suspects, disputed)
         for broker, _ in settings.first_disks
         if broker not in taken
     }
 
 
 def _best_first(
-    node: Vnode, segment_id: SegmentId, disks: Collection[Disk], suspects: frozenset[Broker]
+    node: Vnode, segment_id: SegmentId, disks: Collection[Disk], suspicion: Suspicion
 ) -> tuple[Disk, ...]:
     ordered: list[Disk] = []
     while left := [disk for disk in disks if disk not in ordered]:
-        merits = _merits(node, segment_id, ordered, suspects)
-        ordered.append(max((merits.get(disk, (False, 0)), disk) for disk in left)[1])
+        merits = _merits(node, segment_id, ordered, suspicion)
+        ordered.append(max((merits.get(disk, ()), disk) for disk in left)[1])
     return tuple(ordered)
 
 
-def _flaw_in_placement(node: Vnode, head: Segment, suspects: frozenset[Broker]) -> str | None:
+def _flaw_in_placement(node: Vnode, head: Segment, suspicion: Suspicion) -> str | None:
     """Say which preference of TGT-23 a choice of disks ignores. The ranking is no demand."""
     count = len({disk.broker for disk in head.replicas})
     if not count == len(head.replicas) == node.settings.replicas:
         return f"{count} different brokers, and not {node.settings.replicas}"
     for place, disk in enumerate(head.replicas):
-        merits = _merits(node, head.id, head.replicas[:place], suspects)
+        merits = _merits(node, head.id, head.replicas[:place], suspicion)
         if disk not in merits:
             return "a disk that is not the last known one of a broker that is not retired"
         best = max(merits, key=merits.__getitem__)
         if merits[best] > merits[disk]:
-            reason = "is not suspected" if merits[best][0] > merits[disk][0] else "adds a domain"
+            ratings = zip(REASONS, merits[best], merits[disk], strict=True)
+            reason = next(said for said, better, worse in ratings if better > worse)
             return f"{disk.broker} as replica {place + 1}, although {best.broker} {reason}"
     return None

@@ -4,6 +4,7 @@ Each function returns the harm in words, or None if its invariant holds. `Unavai
 nothing, so it breaks none of them: `service` says when it is not allowed.
 """
 
+from collections.abc import Set as AbstractSet
 from itertools import pairwise
 
 from malachi_model.checker.model.network.batches import (
@@ -65,7 +66,16 @@ from malachi_model.spec.replies import (
     Refusal,
 )
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Offset, Page, Placement, Range, RangeId, Record, State
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Offset,
+    Page,
+    Placement,
+    Range,
+    RangeId,
+    Record,
+    State,
+)
 
 
 def each_record_of_a_batch_is_in_one_part(_truth: Truth, call: Call) -> str | None:
@@ -336,9 +346,22 @@ def _is_so_of_brokers(truth: Truth, membership: Membership, call: Call) -> bool:
         case RetireBroker(broker), NoSuchBroker():
             return broker not in members
         case RetireBroker(broker), TooFewBrokers():
-            return len(members - retired - {broker}) < truth.settings.replicas
+            return _could_be_too_few(truth, members - retired, broker)
         case _:
             return False
+
+
+def _could_be_too_few(truth: Truth, in_service: AbstractSet[Broker], leaving: Broker) -> bool:
+    """Whether the brokers that would be left might be unable to take a new segment."""
+    left = in_service - {leaving}
+    if not truth.terms.retires_only_spare_brokers:
+        return len(left) < truth.settings.replicas
+    # No node can tell a dead broker from a suspected one.
+    trusted = left - truth.suspected
+    policies = (truth.settings.default_policy, *truth.settings.policies.values())
+    return len(trusted) < truth.settings.replicas or any(
+        truth.domains(trusted, policy) < (policy.min_domains or 0) for policy in policies
+    )
 
 
 def _explains(truth: Truth, listing: Listing, call: Call, result: Result | None) -> bool:  # noqa: C901, PLR0911 - one case for each operation

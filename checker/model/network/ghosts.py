@@ -46,7 +46,7 @@ from malachi_model.reference.target.values import Membership, RequestId, Segment
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import RangeId, SegmentId, TopicName, VnodeId
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, TopicName, VnodeId
 
 FACTS, CALLS = "facts", "calls"
 FAULTS = "faults"
@@ -134,8 +134,12 @@ def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message
 class Judges:
     """Judges the states and the answers of one search."""
 
-    def __init__(self, layout: Layout, invariants: Invariants) -> None:
+    def __init__(
+        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker]
+    ) -> None:
         self.layout = layout
+        self.suspected = suspected
+        """The brokers that a node may come to suspect in this search."""
         self.invariants = invariants
         # The search asks for each invariant by itself, and one call judges all of a kind.
         self._of_segments = cache(self._judge_segments)
@@ -154,6 +158,7 @@ class Judges:
             facts.joined,
             latest_clock=NOW,
             memberships=facts.memberships,
+            suspected=self.suspected,
         )
 
     def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:

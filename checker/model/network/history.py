@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from itertools import combinations
 from typing import NamedTuple
 
+from malachi_model.checker.model.network.terms import CURRENT, Terms
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
@@ -29,7 +30,7 @@ from malachi_model.reference.target.values import (
     Span,
     Topic,
 )
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, TopicName
 
 STATUSES = (Status.OPEN, Status.FENCED, Status.DAMAGED, Status.REMOVED)
 OPEN, FENCED, DAMAGED, REMOVED = range(len(STATUSES))
@@ -150,6 +151,7 @@ class History(ABC):
     """All that has happened to a cluster."""
 
     settings: Settings
+    terms: Terms = CURRENT
 
     def is_given(self, _value: object, _owner: RangeId | RequestId | None = None) -> bool:
         """Whether a segment, a topic, a range's log or a batch's part is known to be true."""
@@ -158,6 +160,10 @@ class History(ABC):
     @abstractmethod
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how far the segments of a range have come."""
+
+    @abstractmethod
+    def version_of(self, name: TopicName) -> int:
+        """Return the version that a topic has now. Each command raises it, also a new policy."""
 
     @abstractmethod
     def segment(self, segment_id: SegmentId) -> SegmentHistory:
@@ -240,11 +246,13 @@ def is_among(disk: Disk, disks: Iterable[Disk]) -> Formula:
 
 
 def removal_requests(
-    settings: Settings, view: Topic, range_id: RangeId, now: int
+    history: History, settings: Settings, view: Topic, range_id: RangeId, now: int
 ) -> Iterator[tuple[SegmentId, Formula]]:
     """Yield each sealed segment of a view, and whether a request covers it and all earlier ones.
 
-    One covers a segment if its topic is deleted, or if it is over a limit by a coordinator's clock.
+    One covers a segment if its topic is deleted. One also does if, by a coordinator's clock, the
+    segment is over a limit of the policy that its topic has at this very moment.
+
     This reads only fields. `prove/target/requests.py` shows that they say what clients requested.
     """
     listed = view.metadata.topics.get(view.name)
@@ -255,6 +263,9 @@ def removal_requests(
     log = view.logs[range_id]
     sealed = [(it.id, it.seal) for it in log.segments if it.seal is not None]
     is_covered = equal(log.omitted, 0)
+    if range_id in view.metadata.ranges and history.terms.expires_by_policy_of_the_moment:
+        # After any later command, the view may show a policy that the topic has left.
+        is_covered = all_of(is_covered, ascending(history.version_of(view.name), view.version))
     for place, (segment_id, seal) in enumerate(sealed):
         kept_bytes = sum(later.size for _, later in sealed[place:])
         is_over = range_id not in view.metadata.ranges or any_of(

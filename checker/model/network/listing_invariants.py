@@ -4,6 +4,7 @@ Each function returns the harm in words, or None if its invariant holds.
 """
 
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import in_log, is_refused, refused_keys, with_keys
@@ -157,26 +158,36 @@ def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change)
 
 
 def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | None:
-    """[TGT-50] A segment expires only after it is sealed, and only if it exceeds a retention limit
-    or its topic was deleted.
+    """[TGT-50] A segment expires only after it is sealed. Either its topic was deleted, or at some
+    moment it exceeded the retention policy that its topic had at that same moment.
     """
     for segment in change.after.expired[len(change.before.expired) :]:
-        history = truth.history(change.after.topic.name)
-        if segment.seal is None or not any(
-            _may_expire(truth, each.topic, segment) for each in history
-        ):
-            return f"{segment_name(segment.id)} is no longer listed, and no request covers that"
+        versions = _with_last_clocks(truth, change.after.topic.name)
+        name = segment_name(segment.id)
+        if segment.seal is None:
+            return f"{name} has expired while it was still active"
+        if not any(_may_expire(truth, topic, segment, clock) for topic, clock in versions):
+            return f"{name} has expired, although it never exceeded its topic's retention policy"
     return None
 
 
-def _may_expire(truth: Truth, topic: Topic, segment: Segment) -> bool:
+def _with_last_clocks(truth: Truth, name: TopicName) -> Iterator[tuple[Topic, int]]:
+    """Yield each earlier version of a topic, with the time when the next one replaced it."""
+    for listing, following in pairwise(truth.history(name)):
+        clock = following.latest_clock
+        if clock is None or not truth.terms.expires_by_policy_of_the_moment:
+            clock = truth.latest_clock
+        yield listing.topic, clock
+
+
+def _may_expire(truth: Truth, topic: Topic, segment: Segment, clock: int) -> bool:
     listed = topic.segment(segment.id)
     if listed is None or listed.seal is None:
         return False
     if segment.id.range_id not in topic.metadata.ranges:
         return True
     limits = truth.policy_of(topic).retention
-    age = truth.latest_clock - listed.seal.sealed_at
+    age = clock - listed.seal.sealed_at
     if limits.max_age_ms is not None and age > limits.max_age_ms:
         return True
     later = [each for each in topic.logs[segment.id.range_id].segments if each.id >= segment.id]

@@ -33,7 +33,7 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence, TopicName
 
 
 def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | None:
@@ -51,6 +51,7 @@ class RunHistory(History):
 
     def __init__(self, network: Network, truth: Truth) -> None:
         self.network, self.truth, self.settings = network, truth, truth.settings
+        self.terms = truth.terms
         self.copies: dict[tuple[SegmentId, Disk], Copy] = {}
         """The last state of each copy, also of a lost or forgotten one."""
         self.confirmed: dict[tuple[SegmentId, Disk], int] = {}
@@ -79,7 +80,7 @@ class RunHistory(History):
         for view in coordinator.views.values():
             settings = self._settings_for(view)
             for range_id in view.logs:
-                for segment_id, is_due in removal_requests(settings, view, range_id, now):
+                for segment_id, is_due in removal_requests(self, settings, view, range_id, now):
                     if is_due and segment_id.seq >= self.covered.get(range_id, 0):
                         self.covered[range_id] = segment_id.seq + 1
 
@@ -96,6 +97,10 @@ class RunHistory(History):
         log = self.truth.log(range_id)
         expired = log.next_seq - len(log.segments)
         return RangeHistory(log.next_seq, expired, self.covered.get(range_id, 0))
+
+    def version_of(self, name: TopicName) -> int:
+        """Return the version that a topic has now."""
+        return self.truth.topic(name).version
 
     def segment(self, segment_id: SegmentId) -> SegmentHistory:
         """Return the history of a segment."""

@@ -57,6 +57,7 @@ from malachi_model.checker.model.network.service_invariants import (
 from malachi_model.checker.search.model import Goal, Limit, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request
 from malachi_model.reference.target.values import Address
+from malachi_model.spec.vocabulary import Broker
 
 
 class TargetScope:
@@ -70,7 +71,7 @@ class TargetScope:
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
-        self.judges = Judges(self.layout, invariants)
+        self.judges = Judges(self.layout, invariants, self._suspected())
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
@@ -85,6 +86,13 @@ class TargetScope:
         self.nodes = dict(self.first.network.nodes)
         self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
         self._check_uncut_lines()
+
+    def _suspected(self) -> frozenset[Broker]:
+        """Return the brokers that a frontend may suspect when it passes a retirement on."""
+        if any(tick.node in self.layout.frontends for tick in self.ticks):
+            # At any tick, a frontend can give up on a primary.
+            return frozenset(self.layout.brokers)
+        return self.first.truth.suspected
 
     def _check_uncut_lines(self) -> None:
         for node in self.nodes.values():

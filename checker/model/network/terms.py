@@ -21,10 +21,13 @@ class Terms:
     """Otherwise service is due only while each listed segment has a majority."""
     expires_by_policy_of_the_moment: bool = True
     """Otherwise a segment may expire by any policy that its topic has had, at today's age."""
+    retires_only_spare_brokers: bool = True
+    """Otherwise only the number of brokers is a reason to refuse a retirement."""
 
 
 REVISION_2 = Terms(
     expires_by_policy_of_the_moment=False,
+    retires_only_spare_brokers=False,
 )
 REVISION_1 = replace(
     REVISION_2,

@@ -77,6 +77,8 @@ class Listing:
     """The message that led to this state."""
     now: int = 0
     """The vnode's clock at that step."""
+    latest_clock: int | None = None
+    """`Truth.latest_clock` at that step. None in a search, where the clocks stand still."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +114,8 @@ class Truth:
     memberships: tuple[Membership, ...] = (Membership(),)
     """All versions of the list of brokers, oldest first, from whichever vnode had each first."""
     terms: Terms = CURRENT
+    suspected: frozenset[Broker] = frozenset()
+    """The brokers that some node has had a reason to suspect so far."""
 
     def history(self, name: TopicName) -> Sequence[Listing]:
         """Return all versions of a topic's metadata. The first one is from before the run."""

@@ -16,7 +16,13 @@ from malachi_model.checker.model.network.history import (
 )
 from malachi_model.checker.prove.durability.formulas import either, integer_if
 from malachi_model.checker.prove.target.conditions import Claim, claim
-from malachi_model.checker.prove.target.history import AnyHistory, AnySegment, Write, batch_size
+from malachi_model.checker.prove.target.history import (
+    AnyHistory,
+    AnySegment,
+    Write,
+    batch_size,
+    topic_key,
+)
 from malachi_model.checker.prove.target.invariant import are_apart
 from malachi_model.checker.prove.target.records import Piece
 from malachi_model.checker.support.formulas import (
@@ -29,7 +35,7 @@ from malachi_model.checker.support.formulas import (
     negation,
 )
 from malachi_model.reference.target.values import Disk, RequestId
-from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence
+from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence, TopicName
 
 
 class Changed(NamedTuple):
@@ -190,6 +196,17 @@ def a_segment_expires_only_on_request(last: AnySegment) -> Formula:
     """[TGT-27] Only sealed segments that a request covers stop being listed, and none returns."""
     is_due = all_of(ascending(last.range.expired, last.id.seq), last.is_sealed, last.is_covered)
     return any_of(equal(last.range.expired, last.id.seq + 1), is_due)
+
+
+def raise_version(history: AnyHistory, name: TopicName, version: int) -> Changed:
+    """Give a topic the version that it has after a command."""
+    after = history.changed((topic_key(name),), version=version)
+    return Changed(after, (claim(a_version_never_returns, history.version_of(name), version),))
+
+
+def a_version_never_returns(before: int, after: int) -> Formula:
+    """[TGT-27] A topic's version never falls, so an `Expire` that is outdated stays so."""
+    return ascending(before, after)
 
 
 def _with_replicas(

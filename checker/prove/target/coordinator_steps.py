@@ -230,6 +230,7 @@ def _note_requests(scene: Scene, now: int) -> None:
     """Let the history know which segments are over a limit by this coordinator's clock."""
     for view in scene.true_topics:
         for range_id in sorted(view.logs):
-            for segment_id, is_requested in removal_requests(scene.settings, view, range_id, now):
+            requests = removal_requests(scene.history, scene.settings, view, range_id, now)
+            for segment_id, is_requested in requests:
                 it = scene.history.segment(segment_id)
                 scene.change(changes.request_removal(it, is_requested))

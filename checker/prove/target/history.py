@@ -26,7 +26,7 @@ from malachi_model.checker.support.formulas import (
     negation,
 )
 from malachi_model.reference.target.values import Address, Disk, RequestId, Settings, Span
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, TopicName
 
 WATCHED = (unknown("watched client"), unknown("watched number"))
 """The one request whose batch the history follows. It can be any."""
@@ -76,6 +76,11 @@ def any_value(name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a fo
 def key_of(segment_id: SegmentId) -> Key:
     """Return the arguments by which the functions know a segment."""
     return range_key(segment_id.range_id), segment_id.seq
+
+
+def topic_key(name: TopicName) -> int:
+    """Return the integer by which the functions know one of the proof's two topics."""
+    return 0 if name == NAME else 1
 
 
 def range_key(range_id: RangeId) -> int:
@@ -133,6 +138,10 @@ class AnyHistory(History):
         """Return how far the segments of a range have come."""
         key = range_key(range_id)
         return RangeHistory(*(self.value(name, key) for name in RangeHistory._fields))
+
+    def version_of(self, name: TopicName) -> int:
+        """Return the version that a topic has now."""
+        return int_of(self.value("version", topic_key(name)))
 
     def segment(self, segment_id: SegmentId) -> "AnySegment":
         """Return the history of a segment."""

@@ -89,6 +89,9 @@ CHANGES: Mapping[str, Callable[[Scene, AnySegment], Changed]] = {
     "a segment opens": _open,
     "a segment is sealed": _seal,
     "a replica moves": lambda scene, it: changes.move_replica(it, _any_replicas(scene)),
+    "a command is applied": lambda scene, it: changes.raise_version(
+        it.history, it.id.range_id.topic, scene.integer("changed.version")
+    ),
     "segments expire": lambda _, it: changes.expire_below(
         it.history, it.id.range_id, it.id.seq + 1
     ),

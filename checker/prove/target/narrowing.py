@@ -252,6 +252,9 @@ class Varies(Flag):
     """Otherwise no broker has joined or retired."""
     PROPOSALS = auto()
     """Otherwise a vnode has none. At a Present it has one, for one request, that lacks only b1."""
+    ORDER = auto()
+    """Otherwise no request that waits for a proposal is older than another."""
+    DISPUTES = auto()
     ABSENCES = auto()
     NEW_DISKS = auto()
     """Otherwise a vnode is told of none, and each disk that a coordinator hears of is new."""
@@ -270,6 +273,8 @@ FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
     Varies.SURVEYS: {Job: {"survey": None}},
     Varies.PROPOSALS: {Vnode: {"avoided": frozenset()}},
     Varies.ABSENCES: {Vnode: {"absences": Map()}, Coordinator: {"spared": Map()}},
+    Varies.ORDER: {Proposal: {"waited": Map()}},
+    Varies.DISPUTES: {Proposal: {"disputed": frozenset()}},
     Varies.NEW_DISKS: {messages.ListTopics: {"new_disks": frozenset()}},
     Varies.TRANSFERS: {Coordinator: {"transfers": Map()}},
     Varies.FLIGHTS: {Lead: {"sent": Map(), "reminded": frozenset()}, Store: {"shipments": Map()}},
@@ -344,10 +349,10 @@ _OF_AN_OPENING = (
     Case("any ranges", SHAPES | RETENTION, 1),
     Case("members", Varies.MEMBERS, 0),
     _ANY_RING,
-    Case("any proposal", Varies.PROPOSALS, 0, 1),
+    Case("any proposal", Varies.PROPOSALS | Varies.ORDER, 0, 1),
     Case("suspects", Varies.SUSPECTS, 1),
 )
-_FEW_ELEMENTS = (Case("any", ALL, elements=1),)
+_FEW_ELEMENTS = (Case("any", ALL & ~Varies.ORDER, elements=1),)
 
 CASES: Mapping[str, tuple[Case, ...]] = {
     "a coordinator gets Tick": (
@@ -383,8 +388,16 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a frontend gets Audited": (*_OF_A_REPORT, SURVEY_OF_B1._replace(varies=Varies.SURVEYS)),
     "a frontend gets Inventory": _OF_A_REPORT,
     "a vnode gets Fetch": _OF_A_VNODE,
-    "a vnode gets OpenSegment": (*_OF_AN_OPENING, Case("placement", PLACEMENT, 0)),
-    "a vnode gets Present": (*_OF_AN_OPENING, Case("racks", Varies.RACKS | Varies.RANKINGS, 0)),
+    "a vnode gets OpenSegment": (
+        *_OF_AN_OPENING,
+        Case("placement", PLACEMENT, 0),
+        Case("absences", Varies.ABSENCES, 0, 1),
+    ),
+    "a vnode gets Present": (
+        *_OF_AN_OPENING,
+        Case("racks", Varies.RACKS | Varies.RANKINGS, 0),
+        Case("disputes", Varies.SUSPECTS | Varies.DISPUTES, 0, 1),
+    ),
     "a vnode gets RecordSeal": _OF_A_VNODE,
     "a vnode gets Operate": (
         Case("earlier results", _ONE_RING & ~Varies.MERGES & ~Varies.POLICIES, 0),
@@ -395,6 +408,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a vnode gets Forward": (
         Case("any ranges", _ONE_RING | Varies.RINGS),
         Case("members", Varies.MEMBERS | Varies.PROPOSALS, 0, 1),
+        Case("racks and suspects", Varies.RACKS | Varies.SUSPECTS, 0, 1),
     ),
     "a vnode gets MoveReplica": (*_OF_A_VNODE, Case("members", Varies.MEMBERS, 0)),
     "a vnode gets Expire": _OF_A_VNODE,

@@ -303,6 +303,9 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
     scene.require(requests.a_command_is_for_one_version, accepted, before, after)
     if after is before and accepted is None:
         return
+    # The history has the version of the topic's owner, because it changes with it here.
+    scene.assume(equal(before.version, scene.before.version_of(before.name)))
+    scene.change(changes.raise_version(scene.history, before.name, after.version))
     if accepted or not is_kept(before, after, "metadata") or set(before.logs) != set(after.logs):
         command = None if accepted is None else accepted.command
         scene.require(requests.only_a_deletion_unlists_a_range, command, before, after)
