@@ -16,14 +16,15 @@ from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 
 
 def main() -> int:
-    """Check each set of repairs, and print its exit code with the last line of its report."""
+    """Check each set of repairs, and print its exit code with its verdict."""
     codes = []
     for name in sys.argv[1:] or [*REPAIRS, *(str(each.number) for each in PLAN.values())]:
         repairs = ",".join(repairs_after(int(name))) if name.isdecimal() else name
         command = [sys.executable, "-m", "malachi_model.checker", "check", "--repairs", repairs]
         begun = time.monotonic()
         done = subprocess.run(command, capture_output=True, text=True, check=False)
-        said = done.stdout + done.stderr if done.returncode else done.stdout.splitlines()[-1]
+        verdict = done.stdout.rpartition("\n\n")[2].partition("\n")[0]
+        said = done.stdout + done.stderr if done.returncode else verdict
         print(f"{name}: {done.returncode} in {time.monotonic() - begun:.0f} s; {said}", flush=True)
         codes.append(done.returncode)
     return int(any(codes))

@@ -151,10 +151,11 @@ def verdict_line(run: CheckState) -> str:
 
 def unchecked_lines(run: CheckState) -> Iterator[str]:
     """Yield what a check that has passed does not show, and where to read on."""
+    others = "the other protocols, or " if len(run.protocols) == 1 else ""
     if run.campaigns.results:
-        yield "Not checked: Malachi's own code. Larger clusters were only sampled, by random runs."
+        yield f"Not checked: {others}Malachi's own code. Larger clusters were only sampled."
     else:
-        yield "Not checked: Malachi's own code, and larger clusters."
+        yield f"Not checked: larger clusters, or {others}Malachi's own code."
     if any(SAMPLED_COORDINATOR in report.sampled for _, report in run.reports):
         yield "In some of the target's scopes, what its coordinator does was only sampled."
     if not run.is_verbose:
