@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.core import check_report, check_run, check_selection
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.sampling.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
 from malachi_model.checker.report import expectations
 from malachi_model.checker.support.exits import Exit
@@ -50,6 +51,20 @@ def test_the_plan_comes_at_once_and_each_protocol_is_reported_before_the_next_is
     early, late = (each for each in clock.lines if each[1].startswith("Checked"))
     assert early[1] == "Checked the documented protocol: no violation found."
     assert late[0] - early[0] == 100
+
+
+def test_the_random_runs_of_a_protocol_wait_for_the_scopes_of_the_one_before(monkeypatch, clock):
+    def play(sample):
+        clock.work(100)
+        return Tally(runs=len(sample.seeds))
+
+    monkeypatch.setattr(Sample, "play", play)
+    monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 1)
+    monkeypatch.setattr(check_run.CheckRun, "play_defects", lambda _: None)
+
+    check(monkeypatch, clock, [slow_scope(clock, f"toy-{at}", 0) for at in range(3)])
+
+    assert [at for at, line in clock.lines if line.startswith("Checked")] == [0, 100]
 
 
 @pytest.mark.parametrize("most", [9, 1], ids=["passes", "fails"])

@@ -72,6 +72,7 @@ class CheckRun(CheckState):
     """One run of `check`: it does the searches and the random runs, and reports them."""
 
     progress: CheckProgress = field(default_factory=CheckProgress)
+    are_rules_edited: bool = False
 
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Return this run's share of the scopes: all of them, unless a subclass splits the work."""
@@ -95,7 +96,19 @@ class CheckRun(CheckState):
         may_grow = self.is_named or self.is_recording
         jobs = [job_of(it, is_bounded=not (may_grow or it.name in self.overgrown)) for it in scopes]
         jobs += [record.job for record in records]
-        yield from self.searches.run_all(jobs, self.given["workers"], samples)
+        stages = [*map(self.stage_of, scopes), *[0] * len(records), *map(self.stage_of, samples)]
+        yield from self.searches.run_all(jobs, self.given["workers"], samples, stages)
+
+    def stage_of(self, task: "Scope | Sample") -> int:
+        """Return when a task is due: one protocol after the other, so that results come early.
+
+        After an edit the protocols take turns, so that a violation in the last is found soon.
+        """
+        if self.are_rules_edited:
+            return 0
+        if isinstance(task, Scope):
+            return check_table.rank_of(check_table.row_protocol(task, self.protocols))
+        return check_table.rank_of(self.campaigns.protocol_of(task))
 
     def search_all(self, scopes: Sequence[Scope]) -> None:
         """Do all searches and random runs, until done, interrupted or stopped by `--fail-fast`.
@@ -106,6 +119,7 @@ class CheckRun(CheckState):
         check_recording.prepare_records(self)
         records = self.records()
         samples = self.campaigns.samples() if scopes or records else []
+        self.are_rules_edited = bool(edited_files())
         self.find_edit()
         self.progress.expect(self, scopes, records)
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
@@ -155,12 +169,8 @@ class CheckRun(CheckState):
                     )
                 self.play_near_edit()
         else:
-            if not edited_files():
-                # Each protocol's result comes as early as it can. After an edit they take turns
-                # instead, so that a violation in the last of them is found soon.
-                order = check_table.rank_of
-                scopes.sort(key=lambda it: order(check_table.row_protocol(it, self.protocols)))
-                samples = sorted(samples, key=lambda it: order(self.campaigns.protocol_of(it)))
+            scopes.sort(key=self.stage_of)
+            samples = sorted(samples, key=self.stage_of)
             self.collect_results(scopes, samples)
             self.play_near_edit()
         if self.is_broken and samples and not self.is_fail_fast:

@@ -181,13 +181,19 @@ class Searches(ExitStack):
         return tally, verdicts.write(key, tally) if is_whole else None
 
     def run_all(
-        self, jobs: Sequence[Job], workers: int, samples: "Sequence[Sample]" = ()
+        self,
+        jobs: Sequence[Job],
+        workers: int,
+        samples: "Sequence[Sample]" = (),
+        stages: Sequence[int] = (),
     ) -> Generator[tuple[int, Any], None, None]:
         """Yield each job's report and each sample's tally, with its index in `jobs + samples`.
 
         Cached results come first. Then searches and samples take turns, and the searches that are
         known not to run an edited function come last. A search that is stopped is left out,
         unless its own `max_states` stopped it, or it has given up.
+
+        `stages` may give each index a number. Work with a lower number then begins first.
         """
         with making_lasting_objects():
             stored = [*map(self.cached_report, jobs), *map(self._cached_tally, samples)]
@@ -198,6 +204,8 @@ class Searches(ExitStack):
             return
         groups = group_jobs(jobs, sorted(left, key=lambda at: self._is_unaffected(jobs[at])))
         batches = [each for each in chain(*zip_longest(groups, unplayed)) if each]
+        if stages:
+            batches.sort(key=lambda batch: stages[batch[0]])
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
