@@ -1,0 +1,202 @@
+"""The faults that a review found in revision 2. Each story ends well, and badly without its fix."""
+
+from contextlib import suppress
+
+import pytest
+
+from malachi_model import Cluster, RequestError
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target.messages import Produce, Tail
+from malachi_model.reference.target.values import Policy
+from malachi_model.spec.vocabulary import Record
+from tests.support.target_edits import edited
+
+HOUR = 3_600_000
+
+
+def deliver_all(cluster):
+    while cluster.in_flight:
+        cluster.deliver()
+
+
+def play_round(cluster, suspects_of=None):
+    for node in ("c1", "v1", *cluster.frontends, *cluster.brokers):
+        if node not in cluster.stopped:
+            stopped = [each for each in cluster.brokers if each in cluster.stopped]
+            cluster.tick(node, [*stopped, *(suspects_of or {}).get(node, ())])
+    deliver_all(cluster)
+
+
+def can_write(cluster):
+    cluster.roll("t")
+    try:
+        cluster.produce("t", b"more")
+    except RequestError:
+        return False
+    return True
+
+
+def records_survive_a_paused_coordinator(check_invariants=False):
+    an_hour = Policy(retention=RetentionPolicy(max_age_ms=HOUR))
+    policies = {"forever": Policy()}
+    cluster = Cluster(policy=an_hour, policies=policies, check_invariants=check_invariants)
+    root = cluster.create_topic("t")
+    cluster.produce("t", b"keep me")
+    cluster.roll("t")
+    cluster.tick("c1")
+    deliver_all(cluster)  # c1 has a view, and pauses
+    cluster.advance(60_000)
+    cluster.bind_policy("t", "forever")
+    cluster.advance(2 * HOUR)
+    cluster.tick("c1")
+    deliver_all(cluster)
+    return [each.value for each in cluster.read(root).records] == [b"keep me"]
+
+
+def a_lost_transfer_is_repeated_in_a_busy_cluster():
+    """b3 is the slowest broker, so each new segment of the busy topic is short there."""
+    cluster = Cluster(frontends=1, segment_max_bytes=100)
+    cluster.create_topic("old")
+    cluster.create_topic("busy")
+    cluster.produce("old", b"acknowledged")
+    cluster.roll("old")
+    cluster.settle()
+    cluster.damage("b3", "old")
+    lost = []
+
+    def deliver_one():
+        flying = cluster.in_flight
+        chosen = next((each for each in flying if each.to != "b3"), flying[0])
+        message = chosen.message
+        if isinstance(message, Tail) and message.segment.id.range_id.topic == "old" and not lost:
+            lost.append(cluster.drop(chosen))
+        else:
+            cluster.deliver(chosen)
+
+    guaranteed_rounds = 28
+    for _ in range(guaranteed_rounds):
+        for node in ("c1", "v1", "f1", *cluster.brokers):
+            cluster.tick(node)
+        while cluster.in_flight:
+            deliver_one()
+        for _ in range(6):
+            pending = cluster.submit(Produce("busy", (Record(b"k", bytes(30)),)))
+            while not pending.is_done:
+                deliver_one()
+        while cluster.in_flight:
+            deliver_one()
+        if len(cluster.holders(cluster.segments("old")[0])) == 3:
+            assert lost
+            return True
+    return False
+
+
+def nobody_in_a_crowd_times_out():
+    """Each batch fills a segment, and each message takes a twentieth of a tick."""
+    cluster = Cluster(frontends=2, segment_max_bytes=10)
+    cluster.create_topic("t")
+    batch = Produce("t", (Record(b"k", bytes(30)),))
+    frontends = ["f1", "f1", "f1", "f2", "f2", "f2"]
+    pending = [cluster.submit(batch, frontend=each) for each in frontends]
+    for _ in range(20):
+        for node in ("c1", "v1", *cluster.frontends, *cluster.brokers):
+            cluster.tick(node)
+        for _ in range(20):
+            for message in cluster.in_flight:
+                cluster.deliver(message)
+            for place, request in enumerate(pending):
+                if request.is_done:
+                    try:
+                        request.result()
+                    except RequestError:
+                        return False
+                    pending[place] = cluster.submit(batch, frontend=frontends[place])
+    return True
+
+
+def writes_go_on_after_retirements_beside_dead_brokers():
+    cluster = Cluster(brokers=5, frontends=1)
+    cluster.create_topic("t")
+    cluster.stop("b4")
+    cluster.stop("b5")
+    play_round(cluster)
+    for broker in ("b1", "b2"):
+        with suppress(RequestError):
+            cluster.retire_broker(broker)
+    return can_write(cluster)
+
+
+def writes_go_on_after_an_attempt_to_retire_a_whole_rack():
+    cluster = Cluster(brokers=4, racks="aabc", policy=Policy("rack", 3))
+    cluster.create_topic("t")
+    with suppress(RequestError):
+        cluster.retire_broker("b4")
+    return can_write(cluster)
+
+
+def a_spare_broker_does_not_stop_writes():
+    cluster = Cluster(brokers=4, racks="abca", policy=Policy("rack", 3))
+    cluster.create_topic("t")
+    cluster.stop("b3")
+    for _ in range(3):
+        play_round(cluster)
+    return can_write(cluster)
+
+
+def comes_to_rest_although_one_node_suspects_a_rack(node):
+    cluster = Cluster(brokers=4, frontends=1, racks="aabc", policy=Policy("rack"), grace=2)
+    cluster.create_topic("t")
+    for _ in range(30):
+        play_round(cluster, {node: ["b4"]})
+        cluster.submit(Produce("t", (Record(b"k", b"v"),)))
+        deliver_all(cluster)
+    return len(cluster.segments("t")) <= 3
+
+
+IGNORES_THE_VERSION = ("vnode", "version is not None and version != topic.version", "False")
+FIXES = {
+    "expiry": (records_survive_a_paused_coordinator, IGNORES_THE_VERSION),
+    "healing": (
+        a_lost_transfer_is_repeated_in_a_busy_cluster,
+        ("pacing", "other.age >= transfer.age", "True"),
+    ),
+    "crowd": (nobody_in_a_crowd_times_out, ("producing", "suspects, job.ticks)", "suspects)")),
+    "dead-brokers": (
+        writes_go_on_after_retirements_beside_dead_brokers,
+        ("brokers", "if broker not in suspects]", "]"),
+    ),
+    "last-of-a-rack": (
+        writes_go_on_after_an_attempt_to_retire_a_whole_rack,
+        ("brokers", "if policy.min_domains is not None:", "if False:"),
+    ),
+    "spare": (
+        a_spare_broker_does_not_stop_writes,
+        ("placement", "Merit(keeps_policy,", "Merit(True,"),
+    ),
+    "frontend-disagrees": (
+        lambda: comes_to_rest_although_one_node_suspects_a_rack("f1"),
+        ("placement", "broker in disputed)", "False)"),
+    ),
+    "coordinator-disagrees": (
+        lambda: comes_to_rest_although_one_node_suspects_a_rack("c1"),
+        ("brokers", "if count >= enough)", "if False)"),
+    ),
+}
+
+
+@pytest.mark.slow_except("expiry", "spare")
+@pytest.mark.parametrize("name", FIXES)
+def test_each_story_ends_well_only_with_its_fix(name):
+    """[TGT-23, TGT-27, TGT-55, TGT-58, TGT-65]"""
+    ends_well, without_the_fix = FIXES[name]
+
+    assert ends_well()
+    with edited(*without_the_fix):
+        assert not ends_well()
+
+
+def test_the_invariant_pairs_each_policy_with_the_clock_of_its_time():
+    """[TGT-50]"""
+    assert records_survive_a_paused_coordinator(check_invariants=True)
+    with edited(*IGNORES_THE_VERSION), pytest.raises(AssertionError, match="never exceeded"):
+        records_survive_a_paused_coordinator(check_invariants=True)
