@@ -23,7 +23,8 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     known = finding_named(violation.finding.partition(" ")[0]) if violation.finding else None
     match known or evidence_named(rule):
         case Defect() as defect:
-            return defect_cause(defect.name, defect.change, _rules_changed_by(defect))
+            broken = _rules_changed_by(defect) or [violation.clause]
+            return defect_cause(defect.name, defect.change, broken)
         case Assumption() as assumption:
             return _assumption_cause(assumption)
         case Finding(name=name) if hole := hole_of(name):

@@ -84,6 +84,11 @@ def harm_in_answer(answer: answers.Answer, law: str) -> Harm:
         return Harm(f"{lost} {why}", (HarmedRecord(Mark.LOST, answer.value),))
     if isinstance(answer, answers.Consumed):
         return Harm(text, tuple(sorted(set(_misread_records(answer, law)))))
+    if isinstance(answer, answers.Lookup):
+        return Harm(f"A client gets an outdated or false reply. {text}")
+    if isinstance(answer, answers.Retained):
+        when = "removed too early" if answer.is_removed else "kept too long"
+        return Harm(f"Records are {when}. {text}")
     return Harm(text)
 
 

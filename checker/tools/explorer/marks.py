@@ -36,7 +36,8 @@ def loss_sentence(names: Iterable[str]) -> str:
 
 
 def as_sentence(phrase: str) -> str:
-    """Return a phrase with a full stop, and with a capital unless it begins with a name like b1."""
+    """Return a phrase with a full stop, and with a capital unless it begins with a name: b1, t."""
     first_word = phrase.partition(" ")[0]
-    start = phrase[:1].upper() if first_word.isalpha() else phrase[:1]
+    is_name = not first_word.isalpha() or (len(first_word) == 1 and first_word != "a")
+    start = phrase[:1] if is_name else phrase[:1].upper()
     return f"{start}{phrase[1:].removesuffix('.')}."

@@ -26,6 +26,7 @@ from malachi_model.checker.tools.explorer.marks import (
     records_named,
     worst,
 )
+from malachi_model.checker.tools.explorer.target_headlines import OF_INVARIANTS, OF_RECORDS
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target.messages import Consume, Produce, Response
 from malachi_model.reference.target.values import RequestId, Segment
@@ -33,12 +34,6 @@ from malachi_model.spec.vocabulary import Page, Placement, Record, SegmentId
 
 Marks = Mapping[tuple[SegmentId, int], Mark]
 """The marks of harmed records, by segment and offset."""
-HEADLINES = {
-    Mark.EXPOSED: "A client was told of the {}, which too few replicas have.",
-    Mark.SKIPPED: "A consumer skips the {}.",
-    Mark.UNREAD: "A consumer does not get the {}.",
-    Mark.DUPLICATE: "Consumers get the {} twice.",
-}
 
 
 class Written(NamedTuple):
@@ -84,10 +79,11 @@ def harm_sentence(player: Player, breach: Breach) -> str:
     said = as_sentence(breach.harm)
     mark = worst(mark for _, mark in _harmed(player, breach))
     if mark is None:
-        return said
+        return f"{OF_INVARIANTS.get(breach.invariant, '')} {said}".lstrip()
     names = [request_name(each) for each in _requests(player, breach, mark)]
-    headline = loss_sentence(names) if mark is Mark.LOST else HEADLINES[mark]
-    return f"{headline.replace('{}', records_named(names))} {said}"
+    if mark is Mark.LOST:
+        return f"{loss_sentence(names)} {said}"
+    return f"{OF_RECORDS[mark].format(records_named(names))} {said}"
 
 
 def _requests(player: Player, breach: Breach, wanted: Mark) -> list[RequestId]:

@@ -7,9 +7,11 @@ import pytest
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.network.statements import ALL_INVARIANTS
 from malachi_model.checker.tools.explorer import harms, target_walk
 from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError
 from malachi_model.checker.tools.explorer.marks import Mark, as_sentence, loss_sentence
+from malachi_model.checker.tools.explorer.target_headlines import OF_INVARIANTS
 from malachi_model.checker.tools.explorer.terminal import box_lines, panel_lines
 from malachi_model.spec import answers
 from malachi_model.spec.premises import laws_read
@@ -135,7 +137,9 @@ def test_a_defect_of_the_target_cites_the_rule_that_it_breaks(defect):
 @pytest.mark.long_except(every=40)
 @pytest.mark.parametrize("name", [it.name for it in (*DEFECTS, *FINDINGS) if 0 < it.steps < 10])
 def test_no_defect_or_counterexample_has_the_name_of_an_invariant_as_its_headline(name):
-    assert assert_looks_like_a_failure(name)
+    first = assert_looks_like_a_failure(name)[0]
+
+    assert cited(first) or name.startswith("F")  # a known bug may have no repair
 
 
 def test_harms_are_worded_only_for_invariants_that_exist():
@@ -143,10 +147,12 @@ def test_harms_are_worded_only_for_invariants_that_exist():
 
     assert {*harms.SYMPTOMS} <= known
     assert {*harms.WITNESSES} <= {*harms.SYMPTOMS}
+    assert {*OF_INVARIANTS} <= {*ALL_INVARIANTS}
 
 
 def test_sentences_keep_the_names_of_nodes_and_count_their_records():
     assert as_sentence("b1 lacks offset 0") == "b1 lacks offset 0."
+    assert as_sentence("t is gone") == "t is gone."
     assert as_sentence("a consumer waits.") == "A consumer waits."
     assert loss_sentence("abca") == "The acknowledged records a, b and c were lost."
 

@@ -52,7 +52,7 @@ function node({ kind, title, text, boxes, style, note }, isLive) {
   if (kind === "ruler") return make("div ruler", make("div head", segments.length ? title : "no segments"), segments);
   const name = make(`${isLive ? "button" : "div"} label`, make("b", title), " ", make("small", text), " ", note && make("em", note));
   const facts = boxes.filter((each) => isFact(each) && each.text !== "none")
-    .map((each) => ({ ...each, text: each.text.replace(" => ", "\n→ ") }));
+    .map((each) => ({ ...each, text: each.text.replace(" => ", "\n→ ").replace(", ✗ ", "\n✗ ") }));
   const element = make(`div node as-${text || "clients"} ${style}`,
     make("div head", name, make("div facts", facts.map(box))), segments);
   if (isLive) {
