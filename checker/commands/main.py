@@ -78,7 +78,7 @@ GROUPS = MappingProxyType(
             "judge": "Check a saved run, a client history or an event log.",
         },
         "For Malachi only": {
-            "findings": "List the bugs that Malachi has today, the worst first.",
+            "findings": "List the bugs that Malachi has today, and the five to fix first.",
             "assumptions": "Show what breaks if a disk, a network or an operator fails.",
             "cluster": "Test a frontend in a simulated cluster with random faults.",
         },

@@ -1,26 +1,42 @@
-"""The text of `findings`: the table of Malachi's bugs, the plan of repairs, and each hole."""
+"""The text of `findings`: the overview of Malachi's bugs, the plan of repairs, and each hole."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, Assumption
-from malachi_model.checker.model.findings.bugs import BUGS, FIXED, HOLES, Bug, source_of
+from malachi_model.checker.model.findings.bugs import (
+    BUGS,
+    FIRST,
+    FIXED,
+    HOLES,
+    NOT_FIRST,
+    Bug,
+    source_of,
+)
 from malachi_model.checker.model.findings.holes import ASSUMED, Hole
 from malachi_model.checker.model.findings.plan import AFTERWARDS, PLAN, PlannedRepair
 from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, status_of
+from malachi_model.checker.report.bug_tests import reach_of_test
 
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
-LEGEND = (
-    "run: on Malachi's modules, with imitated servers. read: in its source, by a language"
-    " model, which also chose the order. modelled: seen only in our model. We read the files at"
-    " several commits, and each location names its commit. We also saw split-ids on running nodes"
-    " of v0.7.8, and with caveats expired-range and blank-primary. For short-set, those nodes"
-    " showed a segment with two of its three replicas, but no loss. repair: the step of the plan"
-    " that fixes the bug, after earlier steps."
+FIX_FIRST = (
+    "Fix these five first. We ranked them by harm, by how easily they are triggered, and by the"
+    " size of the fix."
 )
-NO_REPAIR = "No repair fixes it."
+FIRST_WERE_TRIED = (
+    "Each of the five has a test that failed without its smallest fix and passed with it. The tests"
+    " ran on a shortened copy of Malachi's functions, and not in a checkout."
+)
+LEGEND = (
+    'The evidence is "run" if we reproduced the bug on Malachi\'s modules with imitated servers,'
+    ' "read" if we found it in the source, and "modelled" if only our model shows it. A language'
+    " model read the source, at several commits, and chose the order. On running nodes of v0.7.8 we"
+    " also saw split-ids, and with caveats expired-range and blank-primary. For short-set, those"
+    " nodes showed a segment with two of its three replicas, but no loss."
+)
+NO_REPAIR = "We know no complete fix."
 SUBJECTS: Mapping[str, Bug | Hole] = {
     **BUGS,
     **{it.name: it for it in HOLES if it.name not in BUGS},
@@ -57,16 +73,37 @@ def bug_row(bug: Bug) -> tuple[str, ...]:
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
 
-def table_lines() -> Iterator[str]:
-    """Yield the table of Malachi's bugs, the worst first, with the commands that say more."""
-    rows = [COLUMNS, *map(bug_row, BUGS.values())]
+def overview_lines() -> Iterator[str]:
+    """Yield the bugs to fix first, then a table of the others, and the commands that say more."""
+    yield fill(bug_count_sentence(), WIDTH)
+    yield fill(FIX_FIRST, WIDTH)
+    for rank, (name, reason) in enumerate(FIRST.items(), 1):
+        bug = BUGS[name]
+        facts = {
+            "Harm": bug.seen_as,
+            "Trigger": f"{bug.trigger.capitalize()}.",
+            "Smallest fix": f"In {line_in_words(bug, bug.fix_in)}: {smallest_fix(bug)}",
+            "Why this rank": reason,
+        }
+        yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
+    yield from ("", fill(f"{FIRST_WERE_TRIED} {NOT_FIRST}", WIDTH, break_on_hyphens=False))
+
+    others = [each for each in BUGS.values() if each.name not in FIRST]
+    # The last column, the step of the plan, means nothing to a reader who has not seen the plan.
+    rows = [row[:-1] for row in (COLUMNS, *map(bug_row, others))]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    yield bug_count_sentence()
+    yield from ("", f"The other {len(others)} bugs, the worst first:")
     yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
-    yield fill(LEGEND, WIDTH)
-    worst = next(iter(BUGS))
-    yield f"One bug, in detail: findings {worst}. As a report: findings {worst} --issue"
-    yield "What to fix first: findings --plan. Tests: findings --exunit DIR. The rest: --all"
+    yield from ("", fill(LEGEND, WIDTH, break_on_hyphens=False), "")
+    yield f"A report to file, with its test: malachi-model findings {next(iter(FIRST))} --issue"
+    yield "The larger fixes, in order:      malachi-model findings --plan"
+    yield "Every bug in detail:             malachi-model findings --all"
+
+
+def line_in_words(bug: Bug, place: str) -> str:
+    """Format one of a bug's places with its file, its line and the commit that was read."""
+    file, commit = source_of(place)
+    return f"`{place}` ({file}:{bug.lines[place]} at {commit[:8]})"
 
 
 def place_in_words(place: str) -> str:
@@ -94,28 +131,55 @@ def model_commands(bug: Bug) -> list[str]:
     return commands
 
 
+def smallest_fix(bug: Bug) -> str:
+    """Return the smallest change that we know against a bug. It may leave a part of the bug."""
+    return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+
+
+def larger_fix(bug: Bug) -> str:
+    """Return the repairs that close all of a bug, or nothing if they are its smallest fix."""
+    if not (bug.instead and bug.repairs):
+        return ""
+    own = [step for step in planned_repairs(bug) if step.name in bug.repairs]
+    sentences = [
+        f"The repair `{step.name}` changes {_code_list(step.places)}. {step.change}"
+        f" Its cost: {step.cost}."
+        for step in own
+    ]
+    before = [f"the fix of {each.name}" for each in earlier_fixes(bug)]
+    before += [f"the repair `{step.name}`" for step in planned_repairs(bug) if step not in own]
+    if before:
+        sentences.append(
+            f"This builds on {', then '.join(before)}, which `malachi-model findings --plan`"
+            " describes."
+        )
+    return " ".join(sentences)
+
+
+def _code_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{each}`" for each in names)
+
+
 def _facts_of_bug(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe one of Malachi's bugs, by heading."""
     hole = bug.hole
-    places = [f"{place_in_words(place)}: {fault}" for place, fault in bug.places.items()]
-    needed = [f"the local fix of {it.name}" for it in earlier_fixes(bug)]
-    needed += [f"{it.name} (step {it.number} of the plan)" for it in planned_repairs(bug)]
-    changes = " ".join(it.change for it in planned_repairs(bug) if it.name in bug.repairs)
+    places = [f"{line_in_words(bug, place)}: {fault}" for place, fault in bug.places.items()]
+    where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
     commands = ", ".join(model_commands(bug))
     facts = {
         "What happens": hole.way if hole else "",
         "A user sees": bug.seen_as,
-        "It takes": bug.needs,
+        "Trigger": bug.needs,
         **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
         "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
+        "Smallest fix": where + smallest_fix(bug),
+        "Larger fix": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
+        "Its test": reach_of_test(bug),
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "On v0.7.8": bug.on_nodes,
         "Scenarios": ", ".join(bug.scenarios),
         "In the model": f"It has no run, because {bug.no_run}." if bug.no_run else commands,
-        "The repair": bug.fix or changes or f"{NO_REPAIR} {bug.unrepaired}",
-        "Order of work": ", then ".join(needed),
-        "A smaller fix": bug.instead and f"{bug.instead} This was not searched on the model.",
     }
     return {heading: text for heading, text in facts.items() if text}
 
@@ -183,7 +247,8 @@ def all_descriptions() -> Iterator[str]:
 def plan_lines() -> Iterator[str]:
     """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
     yield fill(
-        "These are the repairs for Malachi, in the order in which to adopt them. Each repair"
+        "These are the complete repairs for Malachi, in the order in which to adopt them. Most bugs"
+        " also have a smaller fix, which `findings NAME` describes. Each repair"
         " depends only on earlier ones. We checked them on the model, but they have never run in"
         " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
         f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
@@ -191,7 +256,7 @@ def plan_lines() -> Iterator[str]:
     )
     yield from ("", "First the local fixes, which need nothing else:")
     for bug in (each for each in BUGS.values() if each.fix):
-        places = ", ".join(map(place_in_words, bug.places))
+        places = ", ".join(line_in_words(bug, place) for place in bug.places)
         tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
         facts = {"Where": places, "Change": bug.fix, "Turns green": tests or "no test"}
         yield from ("", bug.name, *fact_lines(facts))

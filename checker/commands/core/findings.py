@@ -41,9 +41,9 @@ from malachi_model.checker.report.hole_overview import (
     SUBJECTS,
     all_descriptions,
     description_lines,
+    overview_lines,
     plan_lines,
     planned_repairs,
-    table_lines,
 )
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
@@ -111,7 +111,7 @@ def findings(
     folder: Path | None,
     form: Format,
 ) -> int:
-    """List the bugs that Malachi has today, the worst first.
+    """List the bugs that Malachi has today, and the five to fix first.
 
     If NAME is a bug or design flaw, such as expired-range, the command shows where it is and how to
     repair it. With --out, it also draws the bug's counterexample as NAME.svg. If NAME is the id of
@@ -139,6 +139,9 @@ def findings(
     statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
     if tests is not None:
         return write_exunit_tests(statuses, tests)
+    if form == "text" and not names:
+        # The overview needs no search, so the reader has it while the searches run.
+        say("\n".join((*overview_lines(), *(all_descriptions() if is_whole else ()), "")))
     METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs = {} if searched.unsearched else search_with_todays_callers(statuses)
@@ -151,8 +154,6 @@ def findings(
         content |= holes_json(chosen) | bugs_json(chosen, subjects if names else [*BUGS.values()])
         write_json("findings", {"findings": searched.rows(), **content})
         return code
-    if not names:
-        say("\n".join((*table_lines(), *(all_descriptions() if is_whole else ()))))
     for subject in subjects:
         show_bug_or_hole(subject, runs or {}, played or {}, is_whole=is_whole)
     show_findings(names, searched, is_whole=is_whole)
@@ -200,8 +201,7 @@ def show_bug_or_hole(
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
         for line in scenario_lines(subject):
             say(line)
-        test = "" if subject.steps else ", with its test"
-        say(f"As a report{test}: malachi-model findings {subject.name} --issue")
+        say(f"As a report: malachi-model findings {subject.name} --issue")
 
 
 def scenario_lines(bug: Bug) -> Iterator[str]:
@@ -395,9 +395,14 @@ def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[st
     bugs = [each for each in BUGS.values() if each.name in names]
     needed = {step.name for each in bugs for step in planned_repairs(each)}
     return {
-        "bugs": [asdict(each) for each in bugs],
+        "bugs": [bug_json(each) for each in bugs],
         "plan": [asdict(each) for each in PLAN.values() if each.name in needed],
     }
+
+
+def bug_json(bug: Bug) -> dict[str, object]:
+    """Return a bug as a JSON object, without the fields that the released schema does not allow."""
+    return {name: value for name, value in asdict(bug).items() if name not in {"lines", "fix_in"}}
 
 
 def status_json(status: Status) -> dict[str, object]:

@@ -23,6 +23,8 @@ class Bug:
     trigger: str
     needs: str
     places: Mapping[str, str]
+    lines: Mapping[str, int]
+    """The line of each place, in its file at the commit that `source_of` gives."""
     evidence: Evidence = "run"
     repairs: Sequence[str] = ()
     """The repairs that close all of it, in the plan's order, without those that they need."""
@@ -42,6 +44,7 @@ class Bug:
     wrong_step: int | None = None
     wrong_answer: str = ""
     no_run: str = ""
+    fix_in: str = ""
 
     @property
     def hole(self) -> Hole | None:
@@ -56,6 +59,11 @@ def reachable_findings(hole: Hole) -> list[Status]:
 
 def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
     """Build a `Bug` from its entry in `bugs.toml` and from the hole of the same name, if any."""
+    entry = {
+        **entry,
+        "places": {place: fault for place, (_, fault) in entry["places"].items()},
+        "lines": {place: line for place, (line, _) in entry["places"].items()},
+    }
     if (hole := _HOLES.get(name)) is None:
         return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
     repairs = in_plan_order(it for each in reachable_findings(hole) for it in each.repairs)
@@ -81,6 +89,10 @@ _HOLES = {each.name: each for each in CAUSES}
 REPOSITORY: str = LISTED["repository"]
 BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
 """Malachi's bugs by name, the worst first."""
+FIRST: Mapping[str, str] = LISTED["first"]
+"""The names of the bugs to fix first, in that order, each with the reason for its rank."""
+NOT_FIRST: str = LISTED["not_first"]
+"""Why a bug that does as much harm as those in `FIRST` is not among them."""
 FIXED: Mapping[str, str] = LISTED["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
 HOLES: tuple[Hole, ...] = (

@@ -8,7 +8,7 @@ from docutils import nodes
 
 from malachi_model.checker.conform.reports.event_stream import RunEvents
 from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.findings.bugs import BUGS, FIRST
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.plan import PLAN
 from malachi_model.checker.model.scopes.scope_types import Level
@@ -108,9 +108,9 @@ def findings_page() -> nodes.section:
     )
     page = section(
         "Known bugs and counterexamples",
-        paragraph(bug_count_sentence()),
+        paragraph(f"{bug_count_sentence()} Fix these first: {', '.join(FIRST)}."),
         table(hole_overview.COLUMNS, rows),
-        paragraph(hole_overview.LEGEND),
+        paragraph(f"{hole_overview.LEGEND} The last column is the step of the plan that fixes it."),
         plan_section(),
     )
     for each in hole_overview.SUBJECTS.values():

@@ -3,6 +3,8 @@
 import json
 import re
 import shlex
+import shutil
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,13 +16,20 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.scenarios import shipped_scenarios
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cases.deviations import known_deviations
-from malachi_model.checker.model.findings.bugs import BUGS, FIXED, reachable_findings, source_of
+from malachi_model.checker.model.findings.bugs import (
+    BUGS,
+    FIRST,
+    FIXED,
+    reachable_findings,
+    source_of,
+)
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.findings.plan import PLAN, repairs_after
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.report import expectations
 from malachi_model.checker.report.bug_reports import bug_report
+from malachi_model.checker.report.bug_tests import reach_of_test, server_test
 from malachi_model.checker.report.expectations import RecordResults
 from malachi_model.checker.report.hole_overview import (
     LEGEND,
@@ -28,9 +37,10 @@ from malachi_model.checker.report.hole_overview import (
     bug_row,
     facts_of,
     model_commands,
+    overview_lines,
     plan_lines,
     planned_repairs,
-    table_lines,
+    smallest_fix,
 )
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.site.evidence import findings_page
@@ -60,7 +70,7 @@ def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed(
     assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
-    assert all(it.hole or it.scenarios or it.scripts or it.steps for it in BUGS.values())
+    assert all(it.hole or it.scenarios or model_commands(it) or it.no_run for it in BUGS.values())
     assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
 
 
@@ -78,13 +88,99 @@ def test_a_hole_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug
     assert bug.hides == bool(broken & HIDING)
 
 
-def test_the_table_fits_one_screen_and_names_no_finding(golden):
-    lines = "\n".join(table_lines()).splitlines()
+def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other(golden):
+    text = "\n".join(overview_lines())
+    first, _, others = text.partition("The other ")
 
-    assert len(lines) <= 35
-    assert max(map(len, lines)) <= 120
-    assert not re.search(r"\bF\d", " ".join(lines))
-    golden("findings", "\n".join(lines))
+    assert re.findall(r"(?m)^\d\. ([\w-]+):", first) == list(FIRST)
+    assert first.count("Why this rank") == len(FIRST) == 5
+    assert re.findall(r"(?m)^([\w-]+-\w+)  ", others) == [it for it in BUGS if it not in FIRST]
+    assert max(map(len, text.splitlines())) <= 100
+    assert not re.search(r"\bF\d", text)
+    golden("findings", text)
+
+
+def test_the_overview_is_printed_before_the_searches_begin(capsys, monkeypatch):
+    printed = []
+
+    def search_recorded(_):
+        printed.append(capsys.readouterr().out)
+        return RecordResults((), ())
+
+    monkeypatch.setattr(expectations, "search_recorded", search_recorded)
+    monkeypatch.setattr(command, "search_with_todays_callers", lambda _: {})
+    monkeypatch.setattr(command, "play_model_runs", lambda _: {})
+
+    assert run(["findings"]) == 0
+    assert "1. expired-range" in printed[0]
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_first(bug):
+    report = bug_report(bug, None)
+    links = re.findall(r"\.ex:(\d+) at (\w{8})\]\(\S+/blob/\2\w{32}/\S+\.ex#L\1\)", report)
+    first_option = re.search(r"(?m)^\*\*A\. .*", report)[0]
+
+    assert [int(line) for line, _ in links] == [bug.lines[place] for place in bug.places]
+    assert len(bug.steps) >= 3
+    assert all(step in report for step in bug.steps)
+    assert first_option.endswith(smallest_fix(bug))
+    assert "fetch-topic" not in first_option
+    assert "Recommendation: A" in report
+    assert bug.fix_in in bug.places or (bug.unrepaired and not bug.fix_in)
+    assert bug.instead or len(planned_repairs(bug)) <= 1
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_none_of_the_notation_of_the_model_and_no_target_protocol(bug):
+    prose = re.sub(r"(?s)```.*?```", "", bug_report(bug, None))
+
+    assert not re.search(r"\b(f\d|r\d\.s\d|[AF]\d+|[A-Z]{3}-\d+|target|glossary)\b", prose)
+
+
+@pytest.mark.parametrize(
+    ("name", "said"),
+    [
+        ("empty-before-last", "own `BrokerServer`, so it can see the smallest fix. It failed"),
+        ("low-horizon", "own `BrokerServer`, so it can see the smallest fix. It failed"),
+        ("returning-primary", "can see the smallest fix. We wrote it from the source, and never"),
+        ("split-ids", "can see the smallest fix. We have not run it with that fix"),
+        ("gap-before-empty", "The conformance test runs Malachi's own `Broker`"),
+        ("thin-tail", "cannot see the smallest fix, because it only imitates `SelfHealing`"),
+        ("stale-end", "cannot see the smallest fix, because it only imitates `BrokerServer`"),
+        ("late-move", "We have no test"),
+    ],
+)
+def test_a_report_says_whether_its_test_can_see_the_smallest_fix(name, said):
+    assert said in reach_of_test(BUGS[name])
+    assert said in bug_report(BUGS[name], None)
+
+
+@pytest.mark.parametrize("name", FIRST)
+def test_a_bug_to_fix_first_has_a_whole_test_file_in_its_report(name):
+    test = server_test(BUGS[name])
+
+    assert "BrokerServer.start_link" in test
+    assert test in bug_report(BUGS[name], None)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
+def test_the_tests_against_malachis_servers_are_well_formed_elixir(tmp_path):
+    """They need a checkout of Malachi to run."""
+    for bug in (each for each in BUGS.values() if server_test(each)):
+        (tmp_path / f"{bug.name}.exs").write_text(server_test(bug), "utf-8")
+
+    check = ["mix", "format", "--check-formatted", "*.exs"]
+    done = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_manual_ranks_the_same_bugs_first():
+    page = (Path(__file__).parents[3] / "docs" / "reference" / "holes.md").read_text("utf-8")
+
+    assert re.findall(r"(?m)^\d\. `([\w-]+)`", page) == list(FIRST)
 
 
 def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
@@ -97,14 +193,13 @@ def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
 def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
     assert bug_row(bug)[-1] == "none"
     assert bug.name in list(plan_lines())[-1]
-    assert facts_of(bug)["The repair"].startswith("No repair fixes it.")
-    assert "No repair fixes it." in bug_report(bug, None)
-    assert "Recommendation" not in bug_report(bug, None)
+    assert facts_of(bug)["Larger fix"].startswith("We know no complete fix.")
+    assert "We know no complete fix." in bug_report(bug, None)
 
 
 def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
     for bug in (each for each in BUGS.values() if each.repairs and not each.fix):
-        text = facts_of(bug)["The repair"]
+        text = facts_of(bug).get("Larger fix") or facts_of(bug)["Smallest fix"]
         places = [text.index(step.change) for step in PLAN.values() if step.name in bug.repairs]
 
         assert places == sorted(places), bug.name
@@ -259,7 +354,7 @@ def test_a_named_hole_shows_its_place_and_its_runs_only_with_all(capsys):
     short = capsys.readouterr().out
     assert run(["findings", "closed-head", "--all"]) == 0
 
-    assert "lib/malachi/broker.ex at 6b689d04" in " ".join(short.split())
+    assert "lib/malachi/broker.ex:2148 at 6b689d04" in " ".join(short.split())
     assert "findings F50" not in short
     assert "findings F50" in capsys.readouterr().out
 
@@ -289,26 +384,22 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert run(["findings", bug.name, "--issue"]) == 0
     report = capsys.readouterr().out
     commands = re.findall(r"(?m)^malachi-model (check .*|findings \S+)$", report)
-    steps = report.partition("### Interleaving")[2].partition("```")[0].replace("\\", "")
 
     assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
-    assert ("```mermaid" in report) == bool(bug.hole)
-    assert ("a run of the model, not a trace of Malachi" in report) == bool(bug.hole)
-    assert ("machine version" in report) >= ("`fetch-topic`, in" in report)
+    assert ("machine version" in report) >= ("`fetch-topic`" in report)
+    assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
     assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
     codes = [0, 0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
-    shown = capsys.readouterr().out
-    assert all(each in shown for each in re.findall(r"(?m)^\d+\. .*", steps))
-    assert "holds except for" not in shown
+    assert "holds except for" not in capsys.readouterr().out
 
 
 @pytest.mark.slow
 def test_the_report_on_the_worst_bug(capsys, golden):
     assert run(["findings", next(iter(BUGS)), "--issue"]) == 0
 
-    golden("findings", re.sub(r"(?s)```mermaid.*?```", "DIAGRAM", capsys.readouterr().out))
+    golden("findings", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ from malachi_model.checker.report import expectations
 from malachi_model.checker.report.bug_reports import bug_report
 from malachi_model.checker.report.expectations import RecordResults
 from malachi_model.checker.report.explanations import finding_facts
-from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, plan_lines, table_lines
+from malachi_model.checker.report.hole_overview import SUBJECTS, bug_row, facts_of, plan_lines
 from malachi_model.checker.tools.explain.other_ids import describe_repair
 from malachi_model.checker.tools.site.evidence import findings_page
 
@@ -58,7 +58,9 @@ def test_the_order_has_each_repair_after_those_that_it_needs():
 
 def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
     steps = re.split(r"\n\n", "\n".join(plan_lines()))
-    rows = re.findall(r"(?m)^(\S+) .* step (\d+)$", "\n".join(table_lines()))
+    rows = re.findall(
+        r"(?m)^(\S+) .* step (\d+)$", "\n".join(" ".join(bug_row(each)) for each in BUGS.values())
+    )
 
     assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if each.repairs]
     for bug, number in rows:
@@ -98,11 +100,11 @@ def test_explain_gives_a_repair_its_step_and_its_needs_in_that_order():
 
 
 def test_a_bug_report_asks_for_its_changes_in_that_order():
-    for bug in (each for each in BUGS.values() if each.repairs):
-        changes = re.findall(rf"(?m)^\d+\. `{NAME}`", bug_report(bug, None))
+    for bug in (each for each in BUGS.values() if each.repairs and each.instead):
+        own, _, before = bug_report(bug, None).partition("This builds on")
 
-        assert changes[-1] == bug.repairs[-1]
-        assert_in_order(changes)
+        assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)
+        assert_in_order(re.findall(rf"the repair `{NAME}`", before))
 
 
 @pytest.mark.slow
