@@ -1,7 +1,7 @@
-"""Put each seeded fault into the default scopes of its world, and say which invariant notices it.
+"""Put each seeded fault into the counted scopes of its world, and say which invariant notices it.
 
 Faults are recorded in the scopes in which they were first shown, most of them in the mode
-`authoritative`. This shows that the default check notices them too, and that the signature of no
+`authoritative`. This shows that the mode `raft` shows them too, and that the signature of no
 finding hides one. Run it as `python -m bench.faults_in_raft`.
 """
 
@@ -13,15 +13,15 @@ from malachi_model.checker.model.defects.seeding import Defect, judged_by, law_n
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes.naming import parse_name, scope_entry, settings_named
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
 
 
 def defaults_for(fault: Defect) -> list[Scope]:
-    """The default scope of the fault's world in `raft`, then its kind in the other mode."""
+    """The counted scope of the fault's world in `raft`, then its kind in the other mode."""
     own, kind = parse_name(fault.scope).world, scope_kind(settings_named(fault.scope) or World())
-    default = [each for each in SCOPES if each.level is Level.QUICK]
+    default = [each for each in SCOPES if each.is_counted]
     twins = [each for each in default if each.mode == "raft" and parse_name(each.name).world == own]
     others = (each for each in default if each.mode == "authoritative")
     return twins + [

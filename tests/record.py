@@ -144,9 +144,13 @@ def run_command(*arguments: str) -> None:
 
 
 def record_sizes(limit: int | None) -> int:
-    """Record the default scopes and the small searches; return how many larger ones are left."""
+    """Record the counted scopes and the small searches; return how many larger ones are left."""
     others = [each for each in ALL_SCOPES if each.size and each.level is not Level.QUICK]
-    small = [each.name for each in others if each.size.states < (limit or SMALL_STATES)]
+    small = [
+        each.name
+        for each in others
+        if each.is_counted or each.size.states < (limit or SMALL_STATES)
+    ]
     every = list(figures())
     chosen = [each for each in every if each.states < (limit or each.limit)]
     run_command("check", "--record")

@@ -22,7 +22,7 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
 
     validator("scopes").validate(report)
     marks = {scope.name: line[:2] for scope, line in zip(SCOPES, lines, strict=False)}
-    assert (marks["roll-raft"], marks["roll:faults=2"], marks["read-raft"]) == ("*d", "+d", "* ")
+    assert (marks["roll-raft"], marks["roll:faults=2"], marks["merge-raft"]) == ("*d", "+d", "* ")
     assert marks["fencecore-2-1-1"] == " s"
     found = {scope["name"]: scope for scope in report["scopes"]}
     assert found["fencecore-2-1-1"]["symmetries"] == ["f0 and f1 change places"]

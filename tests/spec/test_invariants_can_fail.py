@@ -12,7 +12,6 @@ from malachi_model.checker.model.findings.findings import FINDINGS, Finding, fin
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.scopes.naming import parse_name
-from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
@@ -28,7 +27,7 @@ from malachi_model.spec.premises import is_tempting
 from tests.support.shared_searches import report_of
 from tests.support.written_cases import verdict_of
 
-DEFAULT = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
+COUNTED = [scope for scope in SCOPES if scope.is_counted]
 
 
 def names_of(model: Model) -> set[str]:
@@ -48,9 +47,9 @@ def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
     assert report.trace.law.name == change.caught_by
 
 
-def test_every_fault_is_recorded_in_a_world_of_the_default_check() -> None:
-    """`bench.faults_in_raft` searches each in the default scope of that world."""
-    worlds = {parse_name(scope.name).world for scope in DEFAULT}
+def test_every_fault_is_recorded_in_the_world_of_a_counted_scope() -> None:
+    """`bench.faults_in_raft` searches each in the counted scope of that world."""
+    worlds = {parse_name(scope.name).world for scope in COUNTED}
     default = {each.name for each in SCOPES if parse_name(each.name).world in worlds}
 
     elsewhere = {defect.name for defect in DEFECTS if defect.scope not in default}
@@ -61,8 +60,8 @@ def test_every_fault_is_recorded_in_a_world_of_the_default_check() -> None:
 
 
 @pytest.mark.slow
-def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
-    judging = set().union(*(names_of(scope.build()) for scope in DEFAULT))
+def test_every_law_of_the_counted_scopes_has_a_defect_or_a_mutant() -> None:
+    judging = set().union(*(names_of(scope.build()) for scope in COUNTED))
 
     broken = {defect.caught_by for defect in DEFECTS} | {change.caught_by for change in UNNUMBERED}
 

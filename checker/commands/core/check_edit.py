@@ -48,7 +48,7 @@ class EditRuns:
     protocol: Protocol
     near: NearEdit
     budget: int
-    """As many as the protocol has fixed runs."""
+    """How many runs it may play."""
     proof: "ProofNews | None" = None
 
     def as_json(self) -> dict[str, object]:
@@ -74,7 +74,8 @@ class EditCheck:
             EditRuns(
                 campaign.protocol,
                 NearEdit(campaign.protocol.watcher(edit), campaign.seeds.stop),
-                campaign.seeds.stop - campaign.seeds.start,  # a shard has only some of them
+                # A shard has only some of the seeds.
+                campaign.protocol.guided_runs(campaign.seeds.stop - campaign.seeds.start),
             )
             for campaign in campaigns
             if campaign.protocol.is_concerned(edit)

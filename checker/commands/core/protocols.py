@@ -29,11 +29,15 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
 
-RUNS = {Level.QUICK: 850, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+RUNS = {Level.QUICK: 200, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
-documented one. The default is about the fewest that take all branches of the repairs."""
+documented one. Further runs find little in rules that have not changed, so the default has few
+and leaves the rest to the edit-guided runs: see `bench/default_catches.py`."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
+GUIDED_FACTOR, ENOUGH_GUIDED = 4, 800
+"""After an edit, the documented and the repaired protocol each get so many edit-guided runs for
+each fixed run, until they have enough."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -102,6 +106,10 @@ class Protocol(ABC):
     def watcher(self, edit: "RuleEdit", /) -> "Watcher":
         """Return what plays its runs near an edit that concerns it."""
 
+    def guided_runs(self, fixed_runs: int) -> int:
+        """Return how many edit-guided runs a check adds to its fixed runs after an edit."""
+        return fixed_runs
+
     def defects(self) -> "Sequence[Defect | TargetDefect]":
         """Return the bugs that are seeded in its rules on purpose."""
         return ()
@@ -137,6 +145,9 @@ class _OfCalls(Protocol):
     def seeds(self, level: Level) -> range:
         is_partly_repaired = 0 < len(self.repairs) < len(REPAIRS)
         return range(0 if is_partly_repaired else RUNS[level])
+
+    def guided_runs(self, fixed_runs: int) -> int:
+        return max(fixed_runs, min(GUIDED_FACTOR * fixed_runs, ENOUGH_GUIDED))
 
     def sampler(self) -> "Sampler":
         from malachi_model.checker.model.sampling.campaign import ClusterSampler

@@ -1,4 +1,4 @@
-"""The record in `counts.txt` of how often each invariant is evaluated in each default scope.
+"""The record in `counts.txt` of how often each invariant is evaluated in each counted scope.
 
 An invariant that is never evaluated always holds. The record makes `check` fail when a change to
 the checker gives an invariant fewer cases, or none.
@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support.exits import CommandError
@@ -18,7 +18,7 @@ from malachi_model.checker.support.wording import counted
 
 PATH = Path(__file__).resolve().parent / "counts.txt"
 HEADING = """\
-# Written by `malachi-model check --record`. Under each invariant, a line for each default scope:
+# Written by `malachi-model check --record`. Under each invariant, a line for each counted scope:
 # the cases judged, those that meet the precondition, and the known findings that occur.
 # `512+` is where the search stops counting; `-` is not counted. Under each hole, how many steps
 # break an invariant and are let pass as that hole's.
@@ -93,9 +93,9 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
 
 
 def is_comparable(scope: Scope, report: Report) -> bool:
-    """Return whether a report is comparable with `counts.txt`: a full search of a default scope."""
+    """Return whether a report is comparable with `counts.txt`: a full search of a counted scope."""
     is_whole = report.trace is None and report.stopped_by is None and not report.is_reduced
-    return is_whole and scope.level is Level.QUICK and scope.size is not None
+    return is_whole and scope.is_counted and scope.size is not None
 
 
 def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
@@ -193,7 +193,7 @@ def _changed_counts(
 
 
 def record_counts(scope: Scope, report: Report) -> None:
-    """Write a full search's evaluation counts to `counts.txt`, if it is of a default scope.
+    """Write a full search's evaluation counts to `counts.txt`, if it is of a counted scope.
 
     Invariants that the user left out with `--without` keep their old counts.
     """
@@ -203,7 +203,7 @@ def record_counts(scope: Scope, report: Report) -> None:
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
     record[scope.name] = kept | report_counts(report)
     rows: dict[str, list[str]] = {}
-    for name in (each.name for each in ALL_SCOPES if each.level is Level.QUICK):
+    for name in (each.name for each in ALL_SCOPES if each.is_counted):
         for invariant, (judged, met, findings) in record.get(name, {}).items():
             rows.setdefault(invariant, []).append(
                 " ".join((f"  {name}", judged, met, *findings)).rstrip()

@@ -16,7 +16,9 @@ def generated_entries(families: Mapping[str, Table]) -> dict[str, Table]:
     entries: dict[str, Table] = {}
     for family in families.values():
         columns = [list(family[column]) for column in COLUMNS]
-        default = set(each_pair_once(columns))
+        costly = {tuple(name.split("-")) for name in family.get("deep", ())}
+        assert costly <= {*product(*columns)}, "`deep` names combinations of its family"
+        default = set(each_pair_once(columns)) - costly
         for names in product(*columns):
             parts = [family[column][name] for column, name in zip(COLUMNS, names, strict=True)]
             entries["-".join(("target", *names))] = {

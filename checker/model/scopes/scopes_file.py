@@ -27,6 +27,7 @@ Table = Mapping[str, Any]
 KEYS: Table = {
     "sentence": "",
     "level": "",
+    "counted": False,
     "size": [0],
     "findings": [""],
     "refused_by": "",

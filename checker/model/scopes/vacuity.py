@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.premises import premises
@@ -49,11 +49,7 @@ def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
         return  # a script is about few things; a test sees that each law speaks in one of them
     for law in report.laws:
         is_listed = bool(why_vacuous(scope.name, law.name))
-        if (
-            scope.level is Level.QUICK
-            and law.met == 0
-            and not (is_listed or why_never_met(law.name))
-        ):
+        if scope.is_counted and law.met == 0 and not (is_listed or why_never_met(law.name)):
             yield f"the precondition of {law.name} never holds in {scope.name}"
         if law.met and is_listed:
             yield f"the precondition of {law.name} holds in {scope.name}, and is listed as never"

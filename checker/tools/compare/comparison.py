@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 from traceback import walk_tb
 from types import FrameType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, no_such_scope, scope_named
@@ -162,7 +162,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
     default = dict.fromkeys(
         each.name
         for each in listed
-        if (":" not in each.name if each.name.startswith("open-") else each.level == "quick")
+        if (":" not in each.name if each.name.startswith("open-") else _is_counted(each))
     )
     if pair.new.repairs:
         default = {each: None for each in default if each.startswith("client-")}
@@ -176,6 +176,11 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
             result.gaps.append(Gap("scope", name, f"only the {SIDES[has]} version has it"))
         else:
             raise unknown_name("scope", name, [x.name for x in listed], "malachi-model scopes")
+
+
+def _is_counted(scope: Any) -> bool:  # noqa: ANN401 - a `Scope` of either version
+    """Return whether a scope is a counted one. In old versions, those were the default scopes."""
+    return bool(getattr(scope, "is_counted", scope.level == "quick"))
 
 
 def target_scopes_for(changed: Iterable[str]) -> list[str]:

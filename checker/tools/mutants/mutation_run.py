@@ -20,7 +20,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Literal, Self
 
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.mutants.mutants import (
@@ -390,9 +390,9 @@ class MutationRun:
 
 
 def scopes_for_mutants() -> list[Scope]:
-    """Return the quick scopes that are small enough to run on each mutant, smallest first."""
-    quick = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
-    return sorted((s for s in quick if _state_count(s) <= MOST_STATES), key=_state_count)
+    """Return the counted scopes that are small enough to run on each mutant, smallest first."""
+    counted = [scope for scope in SCOPES if scope.is_counted]
+    return sorted((s for s in counted if _state_count(s) <= MOST_STATES), key=_state_count)
 
 
 def _state_count(scope: Scope) -> int:

@@ -20,7 +20,7 @@ from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.mechanisms.goals import scope_kind
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import why_never_met, why_vacuous
 from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
@@ -242,11 +242,11 @@ MET_IN_DEEP = {
     "an_unconfirmed_end_is_not_hidden_behind_an_empty_page": "open-pair-repaired",
     "a_commit_that_would_move_its_group_back_is_refused": "open-operated-repaired",
 }
-"""The invariants whose precondition no default scope meets, each with a deep scope that does."""
+"""The invariants whose precondition no counted scope meets, each with a deep scope that does."""
 
 
 def invariants_to_negate() -> Iterator[NegatedInvariant]:
-    """Yield each invariant of the default check, with the scope in which to test its negation.
+    """Yield each invariant of the counted scopes, with the scope in which to test its negation.
 
     That is a scope in which its precondition is met, usually the smallest.
     """
@@ -256,7 +256,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
         if why_never_met(fault.caught_by) and scope is not None:
             found.setdefault(fault.caught_by, scope)
     for scope in SCOPES:
-        if scope.level is not Level.QUICK or is_scripted(scope.name):
+        if not scope.is_counted or is_scripted(scope.name):
             continue
         for law in all_checks(scope.build()):
             known = found.get(law.name)
@@ -266,7 +266,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
                 found[law.name] = scope
     found |= {law: it for law, name in MET_IN_DEEP.items() if (it := scope_named(name))}
     for scope in sorted(SCOPES, key=recorded_states, reverse=True):
-        counts = recorded_counts().get(scope.name, {}) if scope.level is Level.QUICK else {}
+        counts = recorded_counts().get(scope.name, {})
         found |= {law: scope for law in OF_REPAIRS if law in counts and counts[law].met != "0"}
     found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
     return (NegatedInvariant(law, scope) for law, scope in sorted(found.items()))

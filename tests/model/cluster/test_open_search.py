@@ -1,6 +1,7 @@
 """The open search, and the search that is made for the cluster."""
 
 import json
+import re
 from dataclasses import replace
 from itertools import combinations, permutations
 
@@ -35,7 +36,7 @@ from tests.support.schemas import validator
 
 DEFAULT = [each for each in SCOPES if each.level is Level.QUICK and is_scripted(each.name)]
 SEARCHED = [each.name for each in DEFAULT if settings_named(each.name).script.acts]
-OPEN = [each for each in SEARCHED if ":" not in each]
+OPEN = [it.name for it in SCOPES if it.is_counted and re.fullmatch("open-[^:]+", it.name)]
 STARTS = [it.name for it in SCOPES if it.name.startswith("open-") and ":" not in it.name]
 MECHANISMS = {
     "reshape": "split or merge",
@@ -106,7 +107,7 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
 def test_the_default_check_judges_harm_from_six_starts_and_the_deep_one_with_repairs_too():
     documented = [each for each in OPEN if not parse_name(each).repairs]
 
-    assert len(documented) >= 6
+    assert len({*documented} & {*SEARCHED}) >= 6
     assert all(scope_named(f"{each}-repaired").is_searched_at(Level.DEEP) for each in documented)
     for name in OPEN:
         script = settings_named(name).script
@@ -150,12 +151,12 @@ def orders_in(name):
 @pytest.mark.slow
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("name", ["open-replicated", "open-replicated-repaired"])
-def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name):
+def test_each_pair_and_each_triple_of_mechanisms_races_in_a_counted_scope(name):
     kinds = sorted({*MECHANISMS.values()})
 
     orders, overlaps = orders_in(f"{name}:faults=0")
 
-    assert f"{name}:faults=0" in SEARCHED
+    assert scope_named(f"{name}:faults=0").is_counted
     for size, count in ((2, 10), (3, 10)):
         groups = [each for each in combinations(kinds, size) if {*permutations(each)} <= orders]
         assert len(groups) == count

@@ -12,6 +12,8 @@ from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.naming import tolerated_findings
+from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.calling import Commanded
 from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
@@ -183,27 +185,26 @@ def cursor_above_the_last_sealed_edge_is_pulled_back(
     return original(front, range_id, cursor, max_records, read_fun)
 
 
+GROUPED, SHARED = "open-grouped:acts=2", "open-shared:acts=2"
+HARMFUL = [
+    (restart_discards_positions_below_the_earliest_segment, "reopen", GROUPED),
+    (size_limit_is_shared_by_ranges_with_the_same_number, "retention_expired", SHARED),
+    (repairs_of_retired_ranges_are_dropped_as_obsolete, "apply_heal_reply", "open-retired"),
+    (reshape_leaves_the_fence_to_an_owed_roll, "active_roll", "open-owing"),
+    (failover_mixes_up_the_answers_of_topics, "failover_plan", SHARED),
+    (roll_is_sealed_at_the_counter_when_its_primary_has_left, "end_without_fence", "open-owing"),
+    (cursor_above_the_last_sealed_edge_is_pulled_back, "read_consume", "open-reading"),
+]
+"""Each defect, with the rule that it replaces and the default scope that shows it."""
+
+
 @pytest.mark.long_except(every=7)
-@pytest.mark.parametrize(
-    ("defect", "rule", "start"),
-    [
-        (restart_discards_positions_below_the_earliest_segment, "reopen", "open-grouped"),
-        (size_limit_is_shared_by_ranges_with_the_same_number, "retention_expired", "open-shared"),
-        (repairs_of_retired_ranges_are_dropped_as_obsolete, "apply_heal_reply", "open-retired"),
-        (reshape_leaves_the_fence_to_an_owed_roll, "active_roll", "open-owing"),
-        (failover_mixes_up_the_answers_of_topics, "failover_plan", "open-shared"),
-        (
-            roll_is_sealed_at_the_counter_when_its_primary_has_left,
-            "end_without_fence",
-            "open-owing",
-        ),
-        (cursor_above_the_last_sealed_edge_is_pulled_back, "read_consume", "open-reading"),
-    ],
-)
+@pytest.mark.parametrize(("defect", "rule", "start"), HARMFUL)
 def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
     report = search(model_with(start, {rule: defect}, findings=tolerated_findings(start)))
 
     assert report.trace.law.name in HARMS
+    assert scope_named(start).level is Level.QUICK
 
 
 def test_a_defect_behind_a_hole_shows_in_the_count_of_that_hole():

@@ -21,7 +21,6 @@ from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.mechanisms.variables import TOPIC, record_of, segment_of
 from malachi_model.checker.model.scopes.building import initial_frontend, initial_view
 from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
-from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Outcome
@@ -36,7 +35,7 @@ from malachi_model.spec.values import replace
 DEEP = [
     each.name
     for each in SCOPES
-    if each.level is Level.QUICK and not is_scripted(each.name) and settings_named(each.name)
+    if each.is_counted and not is_scripted(each.name) and settings_named(each.name)
 ]
 
 

@@ -14,7 +14,7 @@ import pytest
 from malachi_model.checker.commands.core.check_report import invariant_lines, recorded_mismatch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import all_checks
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import (
     coverage_problems,
@@ -43,7 +43,7 @@ def progress_of(scope: str) -> set[str]:
     return {goal.name for goal in scope_named(scope).build().progress}
 
 
-DEFAULT = [scope for scope in SCOPES if scope.level is Level.QUICK]
+COUNTED = [scope for scope in SCOPES if scope.is_counted]
 SIZEABLE = 1_000
 """A progress goal takes the whole graph of a world: in larger ones, only the command turns it."""
 TURNED = [
@@ -93,8 +93,8 @@ def test_every_law_says_when_it_speaks() -> None:
     with pytest.raises(AssertionError, match="does not say when it speaks"):
         premise_of(lambda: True)
     silent = [
-        *(law.name for scope in DEFAULT for law in scope.build().laws if law.speaks is None),
-        *(law.name for scope in DEFAULT for law in scope.build().step_laws if law.speaks is None),
+        *(law.name for scope in COUNTED for law in scope.build().laws if law.speaks is None),
+        *(law.name for scope in COUNTED for law in scope.build().step_laws if law.speaks is None),
     ]
     assert silent == []
     assert premises()["an_owed_roll_is_kept"].words == "a roll was pending before"
@@ -156,7 +156,7 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) ->
 @pytest.mark.slow
 def test_every_law_speaks_in_some_default_world() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
-    laws = {law.name for scope in DEFAULT for law in all_checks(scope.build())}
+    laws = {law.name for scope in COUNTED for law in all_checks(scope.build())}
 
     assert {each.law for each in invariants_to_negate()} == laws
 

@@ -10,7 +10,7 @@ from malachi_model.checker.model.mechanisms.variables import TOPIC, Reads, Told
 from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import model_named as built
 from malachi_model.checker.model.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
@@ -26,7 +26,7 @@ from malachi_model.spec.vocabulary import Cursor, Group, Offset, PolicyName, Vno
 QUICK = [
     scope
     for scope in SCOPES
-    if scope.level is Level.QUICK
+    if scope.is_counted
     if (world := settings_named(scope.name)) and world.is_calls_only
 ]
 

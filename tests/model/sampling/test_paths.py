@@ -19,14 +19,13 @@ from malachi_model.checker.model.scopes.naming import (
     rules_of,
     settings_named,
 )
-from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
 
 CLUSTERS = [
     each.name
     for each in SCOPES
-    if each.level is Level.QUICK and is_scripted(each.name) and not is_one_run(each.name)
+    if each.is_counted and is_scripted(each.name) and not is_one_run(each.name)
 ]
 
 

@@ -1,10 +1,9 @@
-"""Each branch of the reference is reached by `check` and by random runs alone, or is listed."""
+"""Each branch of the reference is reached by `check --deep`, and by runs alone, or is listed."""
 
 from fnmatch import fnmatchcase
 
 import pytest
 
-from malachi_model.checker.commands.core.protocols import RUNS
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
 from malachi_model.checker.model.cluster.settings import UNRELIABLE
@@ -21,8 +20,8 @@ pytestmark = pytest.mark.slow
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
 """Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
-SEEDS = range(RUNS[Level.QUICK])  # read before a fixture sets it to 0
-"""The random runs of `check` add the faults and the third acts."""
+SEEDS = range(850)
+"""The first random runs of `check --deep` add the faults and the third acts."""
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),

@@ -9,7 +9,6 @@ from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.scopes import counts, sizes
-from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
@@ -32,9 +31,9 @@ def record(tmp_path, monkeypatch):
     counts.recorded_counts.cache_clear()
 
 
-def test_every_default_scope_and_no_other_is_on_record():
+def test_every_counted_scope_and_no_other_is_on_record():
     assert RECORD.keys() == {
-        each.name for each in ALL_SCOPES if each.level is Level.QUICK and not each.is_uncut
+        each.name for each in ALL_SCOPES if each.is_counted and not each.is_uncut
     }
 
 

@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     BEYOND,
     OPEN,
@@ -176,11 +176,11 @@ FEW = 3_000
         each
         for each in SEARCHED
         if each.name in {one.scope for one in BEYOND}
-        or (each.level is Level.QUICK and base_of(each.name) not in WITHOUT_SETTINGS)
+        or (each.is_counted and base_of(each.name) not in WITHOUT_SETTINGS)
     ],
     ids=lambda scope: scope.name,
 )
-def test_each_bound_of_the_default_check_was_made_one_larger_by_itself(scope: Scope) -> None:
+def test_each_bound_of_a_counted_scope_was_made_one_larger_by_itself(scope: Scope) -> None:
     model = scope.build()
     limited = {limit.bound for limit in model.limits} - UNDER_WAY
     felt = {name for name in limited if not NOTHING.fullmatch(model.bounds[name])}
