@@ -12,8 +12,8 @@ from importlib.resources import files
 from malachi_model.checker.model.findings.bugs import FIRST, Bug
 from malachi_model.checker.model.findings.today import status_of
 
-RUN_BY_GENERATED_TESTS = ("Broker", "Metadata", "ReplicatedMetadata")
-RUN_BY_SCENARIOS = ("Broker",)
+RUN_BY_GENERATED_TESTS = {"Broker", "Metadata", "ReplicatedMetadata"}
+RUN_BY_SCENARIOS = {"Broker"}
 TRIED = (
     "It failed at its last assertion without that fix, and passed with it. We ran it on a shortened"
     " copy of the functions on its path, with stand-ins for Raft and the stores, so its setup may"
