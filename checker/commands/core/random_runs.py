@@ -43,7 +43,7 @@ from malachi_model.checker.report.counterexamples import (
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.output import progress_line, replace_file
+from malachi_model.checker.support.output import replace_file
 from malachi_model.checker.support.processes import map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
@@ -96,12 +96,11 @@ def play_all(samples: Sequence[Sample], playing: Playing, earlier: int = 0) -> T
     `earlier` runs count as progress.
     """
     ended: dict[int, Tally] = {}
-    with progress_line() as show, closing(playing(samples)) as tallies:
+    with METER.running(counted(earlier, "random run")), closing(playing(samples)) as tallies:
         for at, tally in tallies:
             ended[at] = tally.after_experiments()
             METER.advance(samples[at])
-            if show is not None:
-                show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
+            METER.show(counted(earlier + sum(it.runs for it in ended.values()), "random run"))
             if is_failure_settled(ended) or is_time_up(ended):
                 break
     return sum_tallies(ended)
