@@ -20,8 +20,8 @@ from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import printable
 
 SWITCH = "MALACHI_MODEL_NO_PROGRESS"
-QUIET_SECONDS = 15
-"""The seconds between two lines in a pipe. A busy machine may deliver the timer's signal late."""
+QUIET_SECONDS = 10
+"""The seconds between two lines in a pipe. A long call of machine code can delay a line."""
 REDRAW_SECONDS = 0.2
 LEAST_SHARE, LEAST_SECONDS = 0.02, 2
 """Before this share of the work is done, and this time has passed, an estimate would be a guess."""

@@ -27,9 +27,9 @@ def test_work_that_reports_nothing_is_never_silent_for_long(clock):
     with clock.listening(), METER.running("shrinking"):
         clock.work(100)
 
-    assert clock.lines[0] == (15, "malachi-model: [0:15] shrinking")
+    assert clock.lines[0] == (10, "malachi-model: [0:10] shrinking")
     assert max(b - a for (a, _), (b, _) in pairwise(clock.lines)) < MOST_SILENCE
-    assert len(clock.lines) == 6
+    assert len(clock.lines) == 10
 
 
 def test_the_timer_of_the_watchdog_moves_the_meter(clock):
@@ -44,26 +44,25 @@ def test_progress_is_by_expected_time_and_a_cached_task_does_not_count(clock):
     with clock.listening(), METER.running("searching"):
         METER.expect({"cached": 500, "short": 1, "long": 9})
         METER.skip("cached")
-        clock.work(10)
+        clock.work(5)
         METER.advance("short")
         clock.work(5)
         METER.advance("long", 0.5)
-        clock.work(30)
+        clock.work(10)
 
     assert [line.removeprefix("malachi-model: ") for _, line in clock.lines] == [
-        "[0:15] 10%, about 85 s left: searching",
-        "[0:30] 55%: searching",  # the estimate has run out
-        "[0:45] 55%: searching",
+        "[0:10] 10%, about 40 s left: searching",
+        "[0:20] 55%: searching",  # the estimate has run out
     ]
 
 
 def test_a_time_limit_bounds_the_estimate(clock):
     with clock.listening(), METER.running("simulating"):
         METER.expect({"runs": 1 << 48})
-        METER.expect_end(60)
-        clock.work(15)
+        METER.expect_end(40)
+        clock.work(10)
 
-    assert clock.lines == [(15, "malachi-model: [0:15] 25%, about 45 s left: simulating")]
+    assert clock.lines == [(10, "malachi-model: [0:10] 25%, about 30 s left: simulating")]
 
 
 def test_nothing_is_shown_outside_a_command_by_a_fork_or_if_it_is_switched_off(clock, monkeypatch):

@@ -34,7 +34,7 @@ def scope_seconds(scope: Scope) -> float:
     """Return the CPU seconds that the search of a scope is expected to take."""
     if scope.size is None:
         return GENERATED_SCOPE_SECONDS if scope.is_generated else UNSIZED_SCOPE_SECONDS
-    return 0.1 + scope.size.transitions / (5_000 if scope.script else 300_000)
+    return 0.1 + scope.size.transitions / (8_000 if scope.script else 300_000)
 
 
 def plan_line(protocols: Sequence[Protocol], scopes: int, runs: int) -> str:
