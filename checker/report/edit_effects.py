@@ -14,10 +14,13 @@ from malachi_model.checker.model.cluster.stepping import Stepper, forget_steps
 from malachi_model.checker.model.sampling.paths import transitions_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
-from malachi_model.checker.search.report import Trace
+from malachi_model.checker.search.report import Move, Trace
+from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
 from malachi_model.checker.versions.edits import Edit, old_functions
 
+MOST_LABELS = 2
+"""A step with more outcomes than this offers a choice, and none of them is its old result."""
 Act = tuple[Stepper, tuple[Any, ...], Task, int | None]
 """An act as `tasks_in` yields it, with the state in which it begins."""
 
@@ -35,6 +38,8 @@ class Effect(NamedTuple):
     """If the step is an audit, the place of its first act that differs, from 1; or else 0."""
     act_words: str = ""
     """The script line of that act."""
+    before: tuple[str, ...] = ()
+    """The labels that the step can have with the old code, if its own is not among them."""
 
 
 def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> Effect | None:
@@ -62,9 +67,18 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
                 if not is_move_possible(model, before, move) or (
                     is_last and _keeps_invariant(model, trace, before)
                 ):
-                    return Effect(number, tuple(called), base)
+                    return Effect(number, tuple(called), base, before=_labels(model, before, move))
             before = move.parts
     return None
+
+
+def _labels(model: Model, before: Parts, move: Move) -> tuple[str, ...]:
+    """Return what a move's step does instead in a model, unless it may do one of many things."""
+    step = next(each for each in model.steps if each.name == move.step)
+    labels = tuple(
+        outcome.label for outcome in run_rule(step, [before[name] for name in step.reads])
+    )
+    return labels if move.label not in labels and len(labels) <= MOST_LABELS else ()
 
 
 def _acts_of_audit(model: Model, trace: Trace) -> list[Act]:

@@ -10,11 +10,13 @@ from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.counterexamples import displayed_trace, first_run_lines
 from malachi_model.checker.report.edit_effects import Effect
+from malachi_model.checker.report.edited_code import edited_code_lines
 from malachi_model.checker.report.known_causes import explaining_hole
 from malachi_model.checker.report.messages import ShownStep, replay_steps
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.differences import diff_lines
-from malachi_model.checker.support.wording import counted, step_lines
+from malachi_model.checker.support.wording import counted, step_lines, wrapped
+from malachi_model.checker.versions.edits import Edit
 from malachi_model.spec.clauses import clauses
 
 WIDTH = 100
@@ -28,6 +30,26 @@ ROOM = 12
 """A counterexample with more state changes than this is printed in a shortened form."""
 OF_A_RUN = re.compile(r"\d+: (?:goes on(?: with message \d+)?(?:, but |: ))?")
 """Matches the start of a label that only says where the step is in a script with `steps`."""
+
+
+def opening_lines(law: LawReport, harm_done: str, effect: Effect | None) -> list[str]:
+    """Return the paragraph with which a counterexample begins, and then an empty line.
+
+    It has the harm and the step to blame. A run that only breaks a rule may have neither.
+    """
+    if effect is None and law.name not in harm.INVARIANTS:
+        return []
+    blame = f" The edit first matters in step {effect.step}, which is marked." if effect else ""
+    if law.name not in harm.INVARIANTS:  # It restates a rule, and a client may never notice.
+        harm_done = f"the run breaks the rule {law.clause}. The harm to clients: {harm_done}"
+    return [*wrapped(f"What happened: {harm_done}{blame}"), ""]
+
+
+def code_lines(edited: Sequence[Edit], effect: Effect | None) -> list[str]:
+    """Return the edits of the functions that run in the marked step, and then an empty line."""
+    lines = edited_code_lines([it for it in edited if effect and it.name in effect.functions])
+    heading = "The edited functions that ran in the marked step (- before, + after the edit):"
+    return [heading, *(f"  {line}" for line in lines), ""] if lines else []
 
 
 def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") -> str:
@@ -80,7 +102,9 @@ def _detail_lines(step: ShownStep, changes: Sequence[str], effect: Effect | None
     """Yield the lines below a step's label. `effect` is given if it is the first that differs."""
     if effect is None or not effect.act:
         yield from (f"  {it}" for it in (*step.lines(), *changes))
-        yield from [f"^ {_difference(effect, 'step')}"] if effect else ()
+        if effect is not None:
+            yield f"^ {_difference(effect, 'step')}"
+            yield from (f"  before the edit: {it}" for it in map(_plain_label, effect.before))
         return
     earlier = [each for each in step.acts if each.place <= effect.act]
     later = tuple(step.acts[len(earlier) :])

@@ -1,12 +1,13 @@
 """Plays the defects of the target protocol, and reports which invariant catches each."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from malachi_model.checker.model.defects.target.seeding import TargetDefect
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import Run, shrink
+from malachi_model.checker.model.network.simplifying import simplified
 from malachi_model.checker.report import target_runs
 from malachi_model.checker.report.sequence_diagrams import sequence_mermaid
 from malachi_model.checker.report.target_diagrams import diagram_of_run
@@ -57,14 +58,22 @@ class TargetResult:
         }
 
     def story(self) -> Iterator[str]:
-        """Yield the mistake, the race, its steps with the harm, and the clause that forbids it."""
+        """Yield the mistake, the story of its run, and the clause that forbids it."""
+        from malachi_model.checker.report.target_stories import counterexample_lines  # noqa: PLC0415 - the explorer's bundle lacks what it needs
+
         defect = self.defect
         yield f"The change: {defect.change}"
-        yield f"The run: {defect.shown_in.arrange.__doc__}"
         if self.run.broken:
-            yield from target_runs.counterexample_lines(self.run)
+            yield from counterexample_lines(self.run)
+        else:
+            yield f"The run: {defect.shown_in.arrange.__doc__}"
         yield f"{defect.clause}: {sentence_of(defect.clause)}"
         yield f"See it again: malachi-model defects {defect.name}"
+
+    def simplified(self) -> "TargetResult":
+        """Return the result with its run in the smallest cluster that shows the same harm."""
+        invariant = self.caught_by
+        return self if invariant is None else replace(self, run=simplified(self.run, invariant))
 
     def mermaid(self) -> str:
         """Return the run as a sequence diagram, with the harm below it."""

@@ -1,29 +1,15 @@
-"""Outputs a run of the target protocol that breaks an invariant, as text, JSON or a case."""
+"""Outputs a run of the target protocol that breaks an invariant, as labels, JSON or a case."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.statements import statement_of
-from malachi_model.checker.support.wording import step_lines
 
 
 def script_lines(run: Run) -> list[str]:
     """Return a line for each line of a run's script."""
     return [wording.line_text(line, message) for line, message in run.lines()]
-
-
-def run_lines(run: Run) -> Iterator[str]:
-    """Yield the cluster, and the steps of a run."""
-    yield wording.layout_text(run.player.network.layout)
-    yield from step_lines(script_lines(run))
-
-
-def counterexample_lines(run: Run) -> Iterator[str]:
-    """Yield the cluster, the steps of a run, and then the harm."""
-    yield from run_lines(run)
-    yield from wording.harm_lines(run.player.played, run.player.breaches)
 
 
 def counterexample_json(run: Run) -> dict[str, object]:

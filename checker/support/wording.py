@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from difflib import get_close_matches
+from textwrap import wrap
 from unicodedata import category
 
 FOREVER = "And for ever:"
@@ -63,6 +64,18 @@ def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = No
 def counted(number: int, noun: str) -> str:
     """Format a count with its noun in singular or plural: `1 state`, `2 states`."""
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def listed(words: Sequence[str]) -> str:
+    """Join words as in a sentence: `b1, b2 and b3`."""
+    return " and ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
+
+
+def wrapped(paragraph: str, indent: str = "") -> list[str]:
+    """Break a paragraph into lines of a report. All but the first are indented."""
+    return wrap(
+        paragraph, 100, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
 
 
 def cut_middle(line: str, longest: int = 2_000) -> str:

@@ -181,7 +181,7 @@ def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
 
 @pytest.mark.long  # the guide on design changes has a broken edit in each run of CI
 @pytest.mark.parametrize(
-    "name", [*sorted(it.stem for it in PATCHES.glob("harmful-*")), "chunks-naive"]
+    "name", [*sorted(it.stem for it in PATCHES.glob("harmful-*")), "chunks-naive", "hard-to-read"]
 )
 def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
     with patched(copy, PATCHES / f"{name}.patch"):

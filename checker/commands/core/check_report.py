@@ -23,8 +23,10 @@ from malachi_model.checker.report.failures import (
     MOST,
     WIDTH,
     broken_lines,
+    code_lines,
     counterexample_lines,
     heading_line,
+    opening_lines,
     wrap_sentence,
 )
 from malachi_model.checker.report.known_causes import findings_shown_by, may_be_known
@@ -423,6 +425,9 @@ def failure_lines(
         yield names_line(f"also violated: {each.law.name} [{each.law.clause}] in ", each.scopes)
     if len(shown) < len(others):
         yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
+    if first.scope.is_target and (story := _target_story_lines(first, is_named=is_named)):
+        yield from story
+        return
     law, scope, trace, source = first.law, first.scope, first.trace, ""
     if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
@@ -434,12 +439,15 @@ def failure_lines(
     effect = first_changed_step(scope, trace, edited)
     steps, is_abridged = counterexample_lines(scope, trace, effect, is_whole=is_whole)
     which = " to the most harmful one" if others else ""
-    yield from ("", heading_line(scope, trace, which, source), *steps, "")
     # The harm of a broken rule may need the acts that shrinking has removed.
     harmful = (
         (first.scope, first.trace) if source and law.name not in INVARIANTS else (scope, trace)
     )
-    yield from broken_lines(scope, law, describe_harm(*harmful, is_edited=effect is not None))
+    harm = describe_harm(*harmful, is_edited=effect is not None)
+    yield from ("", *opening_lines(law, harm, effect))
+    yield from (heading_line(scope, trace, which, source), *steps, "")
+    yield from code_lines(edited, effect)
+    yield from broken_lines(scope, law, harm)
     if earlier := scope.without[len(first.scope.without) :]:
         yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
@@ -450,6 +458,23 @@ def failure_lines(
     if not scope.again:
         yield f"To see which other invariants are violated, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
+
+
+def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]:
+    """Return the report on a counterexample of the target, or nothing if it has no story."""
+    from malachi_model.checker.report.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
+
+    law, scope = broken.law, broken.scope
+    if (told := story_in_scope(scope, broken.trace, is_named=is_named)) is None:
+        return []
+    story, harm = told
+    lines = ["", *story, "", *broken_lines(scope, law, harm)]
+    if more := [name for name in broken.scopes if name != scope.name]:
+        lines.append(names_line("  Also in: ", more))
+    lines += edit_lines(edits.edited_definitions())
+    if not scope.again:
+        lines.append(f"To see which other invariants are violated, add --without {law.name}")
+    return [*lines, f"See it again: {scope.command}"]
 
 
 def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:

@@ -17,6 +17,7 @@ from malachi_model.checker.model.network.costs import MEASURES
 from malachi_model.checker.model.network.races import RACES
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.scope_runs import format_state, model_of_run, run_of
+from malachi_model.checker.model.network.simplifying import simplified
 from malachi_model.checker.model.sampling.campaign import (
     ClusterSampler,
     Sample,
@@ -33,7 +34,7 @@ from malachi_model.checker.model.scopes.naming import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
-from malachi_model.checker.report import target_runs
+from malachi_model.checker.report import target_runs, target_stories
 from malachi_model.checker.report.counterexamples import (
     SavedTrace,
     displayed_trace,
@@ -290,6 +291,7 @@ class TargetSampled(Sampled):
         run = self.near.shrunk if self.near else TARGET_SAMPLER.shrink_run(seed)
         if not run.broken:
             raise InternalError(f"the random run of seed {seed} fails, but not a second time")
+        run = simplified(run)
         name = "target-near-the-edit" if self.near else f"target-seed-{seed}"
         model = model_of_run(name, run, target_runs.script_lines(run))
         return Scope(
@@ -307,8 +309,8 @@ class TargetSampled(Sampled):
         return f"Saved as a case in {path}"
 
     def failure_lines(self, failure: ShrunkRun) -> Iterator[str]:
-        """Yield the cluster, the failing run and its harm, and then the edits."""
-        yield from target_runs.counterexample_lines(_run_in(failure))
+        """Yield the story of the failing run, and then the edits."""
+        yield from target_stories.counterexample_lines(_run_in(failure))
         yield from edit_lines(edits.edited_definitions())
 
     def walk_json(self, failure: ShrunkRun | None) -> dict[str, object]:

@@ -11,20 +11,21 @@ from malachi_model.checker.model.network.random_runs import (
     play_seed,
     shrink,
 )
+from malachi_model.checker.model.network.simplifying import simplified
 from malachi_model.checker.model.network.truth import Breach
 from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.model.sampling.near_edit import NearEdit
 from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
 from malachi_model.checker.prove.proof_run import Plain, crashed_result
 from malachi_model.checker.prove.target.large_runs import (
-    LONGEST_LINE,
     ON_RECORDS,
-    SHOWN_STEPS,
     refuted_by_a_run,
 )
+from malachi_model.checker.report.target_causes import cause_of
+from malachi_model.checker.report.target_stories import counterexample_lines, story_lines
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.wording import counted, cut_middle
+from malachi_model.checker.support.wording import counted, wrapped
 from malachi_model.checker.versions.rule_edits import rule_edit
 
 NEAR_RUNS = "runs near the edit"
@@ -44,21 +45,14 @@ class Reached(NamedTuple):
     def lines(self) -> Iterator[str]:
         """Yield the report."""
         if self.harmful is not None:
-            played, (breach, *_) = self.harmful.player.played, self.harmful.player.breaches
-            yield (
-                f"A run of {counted(len(played), 'step')} violates a safety property:"
-                f" {breach.harm}. These are its last steps:"
-            )
-            for number, step in list(enumerate(played, 1))[-SHOWN_STEPS:]:
-                yield cut_middle(f"  {number}. {step_text(step)}", LONGEST_LINE)
+            yield "A run from the first state violates a safety property too, so the harm is real."
+            yield from counterexample_lines(simplified(self.harmful))
             return
         if self.runs:
-            yield f"No harm in {counted(self.runs, 'random run')}. {TOO_NARROW}"
+            yield from wrapped(f"No harm in {counted(self.runs, 'random run')}. {TOO_NARROW}", "  ")
             yield "To look longer: malachi-model check -x --protocol target --deep"
-        else:
-            yield "The state before satisfies the invariant, but it may be one that no run reaches."
         if self.false_guarantee is not None:
-            yield f"A run does reach a false guarantee: {self.false_guarantee}."
+            yield from wrapped(f"A run does reach a false guarantee: {self.false_guarantee}.", "  ")
         if self.remark is not None:
             yield self.remark
 
@@ -69,8 +63,10 @@ class Reached(NamedTuple):
             player = self.harmful.player
             for breach in player.breaches:
                 if breach.invariant in ON_RECORDS:
-                    steps = list(enumerate(player.played, 1))[-SHOWN_STEPS:]
-                    return [refuted_by_a_run(NEAR_RUNS, what, breach, steps)]
+                    run = simplified(self.harmful, breach.invariant)
+                    harm = dict(run.player.breaches)[breach.invariant]
+                    story = story_lines(run, harm, cause_of(run))
+                    return [refuted_by_a_run(NEAR_RUNS, what, breach._replace(harm=harm), story)]
             return [crashed_result(NEAR_RUNS, f"one does other harm: {player.breaches[0].harm}")]
         if self.false_guarantee is not None and " breaks this: " in self.false_guarantee:
             breach = Breach(each_message_keeps_its_guarantee.__name__, self.false_guarantee)

@@ -33,11 +33,13 @@ from malachi_model.checker.prove.target.narrowing import (
 )
 from malachi_model.checker.prove.target.obligations import ROLES, obligations
 from malachi_model.checker.prove.target.sampling import sample_named
+from malachi_model.checker.report.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.edits import edited_definitions
 
 THEOREM = (
     "a record that was acknowledged or served stays on an intact copy in its segment's replica"
@@ -314,18 +316,29 @@ def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
     if is_an_obligation(step):
         print_counterexample(law)
         return
-    print_run(law)
+    shown = law["refuted"]
+    _print_wrapped(f"REFUTED by {shown['label']} [{law['clause']}]")
+    if step == NEAR_RUNS and shown["before"]:
+        for line in shown["before"]:  # a story, which begins with the harm
+            say(line)
+        return
+    print_lines(f"What happened: {harm}." for harm in shown["after"])
     if step == LARGE_RUNS:
         say(
             "The run begins with an empty range."
             " It has no fault, and the newest message arrives first."
         )
+        print_lines(["These are its last steps:", *(f"  {line}" for line in shown["before"])])
 
 
 def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
     """Print the step that breaks a condition."""
     shown = law["refuted"]
     _print_wrapped(f"REFUTED where {shown['label']} [{law['clause']}]")
+    _print_wrapped(
+        "What happened: The proof allows the state below, and in that state this one step makes the"
+        " sentence above false. The state need not be one that a run can reach."
+    )
     for heading, lines in (
         ("before", shown["before"]),
         ("after", shown["changes"] + shown["after"]),
@@ -336,17 +349,10 @@ def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
             _print_wrapped(f"  {line}", "      ")
     say("b1 and b1' are two disks of one broker, r0/s2 is a segment, [3, 5) the offsets 3 and 4.")
     say('"In truth" is what no node sees. Of the rest, only what the step has read is shown.')
-
-
-def print_run(law: Any) -> None:  # noqa: ANN401 - JSON
-    """Print the end of a run that breaks an invariant."""
-    shown = law["refuted"]
-    _print_wrapped(f"REFUTED by {shown['label']} [{law['clause']}]")
-    for heading, lines in (("its last steps", shown["before"]), ("the harm", shown["after"])):
-        if lines:
-            say(f"{heading}:")
-        for line in lines:
-            _print_wrapped(f"  {line}", "      ")
+    if code := edited_code_lines([edit for edit in edited_definitions() if edit.is_rule]):
+        say("The edit (- before, + after):")
+        for line in code:
+            say(f"  {line}")
 
 
 def _print_wrapped(text: str, indent: str = "  ") -> None:

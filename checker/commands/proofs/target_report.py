@@ -62,8 +62,8 @@ def report_target(
         print_invariant_table(outcome, is_long=False)
     for step, law in outcome.refuted:
         target.print_refutation(step, law)
-    if is_by_step:
-        target.print_lines(reached.lines())
+    if is_by_step and (lines := list(reached.lines())):
+        say("\n".join(lines))
     for what, why in () if outcome.refuted else outcome.unknown:
         say(f"UNKNOWN {what}: {why}")
     paths = counted(sum(each["paths"] for each in tried), "path")

@@ -1,13 +1,13 @@
 """What the nodes of programs last heard and sent about the subject of a broken promise."""
 
-import re
 from collections.abc import Collection, Iterator
 
 from malachi_model.checker.conform.roles.evidence import whole_request
 from malachi_model.checker.model.network.actions import Deliver, Envelope
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.truth import Truth, request_name, segment_name
+from malachi_model.checker.model.network.truth import request_name, segment_name
 from malachi_model.checker.model.network.wording import message_text, segment_text
+from malachi_model.checker.report.target_stories import subject_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import SegmentId
@@ -18,7 +18,7 @@ MOST_LINES = 10
 
 def last_messages(player: Player, nodes: Collection[Address], harm: str) -> Iterator[str]:
     """Yield each node's last message of each kind and link, on what a harm names."""
-    subject = _subject_of(player.truth, harm)
+    subject = subject_of(player.truth, harm)
     if subject is None:
         return
     name = segment_name(subject) if isinstance(subject, SegmentId) else request_name(subject)
@@ -34,15 +34,6 @@ def last_messages(player: Player, nodes: Collection[Address], harm: str) -> Iter
             lines = _last_lines(envelopes, subject)
             yield f"{node} last {verb} about {name}:" + ("" if lines else " nothing")
             yield from (f"  {line}" for line in lines)
-
-
-def _subject_of(truth: Truth, harm: str) -> SegmentId | RequestId | None:
-    """Return the segment that a harm names, or else the request."""
-    segments = (each.id for name in truth.listings for each in truth.segments_ever(name))
-    named: dict[str, SegmentId | RequestId] = {segment_name(each): each for each in segments}
-    named.update((request_name(each), each) for each in truth.calls)
-    found = (name for name in named if re.search(rf"(?<!\S){re.escape(name)}(?!\d)", harm))
-    return next((named[name] for name in found), None)
 
 
 def _last_lines(envelopes: list[Envelope], subject: SegmentId | RequestId) -> list[str]:

@@ -39,10 +39,12 @@ from malachi_model.checker.model.network.random_runs import (
 from malachi_model.checker.model.network.revisions import FIRST, LATEST, has_class
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.simplifying import Simplifier, Variant
 from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.transport import Played
-from malachi_model.checker.report.target_runs import run_lines
+from malachi_model.checker.report.target_causes import program_cause
+from malachi_model.checker.report.target_stories import story_lines
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.values import Address, Settings
 
@@ -76,8 +78,10 @@ class Failure:
         return f"This violates {self.rule}: {self.harm}."
 
     def lines(self) -> Iterator[str]:
-        """Yield the cluster, the steps and the harm."""
-        yield from run_lines(self.run)
+        """Yield the story of the run, and the rule that it violates."""
+        # The monitor of a rule stops at the wrong step. An invariant may break much later.
+        cause = program_cause(self.run) if self.run.broken else None
+        yield from story_lines(self.run, self.harm, cause)
         yield self.title
         yield from (f"  {each}" for each in self.details)
 
@@ -319,19 +323,41 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
             return found.run.lines()
         return None
 
+    def attempt_variant(variant: Variant) -> Run | None:
+        nonlocal failure
+        found = _play_in(failure, variant.layout, variant.take, programs).failure
+        if found and (found.rule, found.roles) == (failure.rule, failure.roles):
+            failure = found
+            return found.run
+        return None
+
+    def has_time() -> bool:
+        return time.monotonic() < deadline
+
     # What is found already says more than a ProgramError, and each hang costs a timeout.
     with programs.only(*failure.cast), suppress(ProgramError):
-        Shrinker(lines, attempt, lambda: time.monotonic() < deadline).shrink()
+        Shrinker(lines, attempt, has_time).shrink()
+        if failure.run.script:
+            Simplifier(failure.run, attempt_variant, has_time).simplify()
     return failure
 
 
 def _replay(failure: Failure, lines: Sequence[Line], programs: Programs) -> Trial:
     """Play those of some lines that can happen, in the cluster of a failure."""
     layout = failure.run.player.network.layout
+    return _play_in(
+        failure, layout, lambda player, kept: take_loosely(player, lines, kept), programs
+    )
+
+
+def _play_in(
+    failure: Failure, layout: Layout, take: Callable[[Player, list[Line]], None], programs: Programs
+) -> Trial:
+    """Play a variant of a failing run. `take` plays its lines, and adds each to a list."""
     trial = Trial(programs, layout, kills=failure.kills)
     player = Player(layout, trial.roles)
     kept: list[Line] = []
     with trial.judging(player, lambda: [step for step, _ in kept]):
         trial.cast.form()
-        take_loosely(player, lines, kept)
+        take(player, kept)
     return trial

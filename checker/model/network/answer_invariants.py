@@ -150,7 +150,8 @@ def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
             at = until + (skip.offsets or 0)
     if skips or page.records != tuple(expected):
         got, wanted = ([each.offset for each in records] for records in (page.records, expected))
-        return f"a page has the offsets {got}, and its cursor passes the records at {wanted}"
+        passed = f"its cursor passes the records at {wanted}, which it does not report as skipped"
+        return f"the page has the records at the offsets {got}, although {passed}"
     return None
 
 
@@ -188,7 +189,8 @@ def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) 
     for index, source in enumerate(truth.sources(consume.range_id)):
         end = _end_before(truth, call, source)
         if end > 0 and cursor < (index, end):
-            return f"a consumer is told that it has caught up, below {end} in {range_name(source)}"
+            stored = f"{range_name(source)} has records up to offset {end - 1}"
+            return f"a consumer is told that it has caught up, although {stored}"
     return None
 
 

@@ -75,13 +75,15 @@ def segment_text(segment: Segment) -> str:
 
 
 def topic_text(topic: Topic) -> str:
-    """Describe a topic by the last segment of each range."""
+    """Describe a topic by the last segment of each range, and by what has expired there."""
     logs = [_log_text(topic, range_id, topic.logs[range_id]) for range_id in sorted(topic.logs)]
     return "; ".join([*([] if topic.exists else ["no such topic"]), *logs])
 
 
 def _log_text(topic: Topic, range_id: RangeId, log: Log) -> str:
     said = segment_text(log.segments[-1]) if log.segments else f"{range_name(range_id)} is empty"
+    if log.start > 0:
+        said += f", expired below {log.start}"
     return said if topic.is_active(range_id) else f"{said} (retired)"
 
 
@@ -107,7 +109,8 @@ def _names(names: Iterable[str]) -> str:
     return " ".join(sorted(names))
 
 
-def _membership_text(membership: Membership) -> str:
+def membership_text(membership: Membership) -> str:
+    """Say which brokers have been added and retired."""
     added = _names(disk.broker for disk in membership.added)
     parts = [f"{added} added"] if added else []
     if membership.retired:
@@ -341,7 +344,7 @@ def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 
                 parts.append(f"having heard from {_names(map(disk_name, new_disks))}")
             return ", ".join(parts)
         case m.Members(membership):
-            return f"with {_membership_text(membership)}"
+            return f"with {membership_text(membership)}"
         case m.Audited(request):
             disks = _names(map(disk_name, message.disks.values()))
             listed = counted(len(message.segments), "segment")
@@ -433,7 +436,7 @@ def layout_text(layout: Layout) -> str:
     parts.append(f"segments of {counted(settings.segment_max_bytes, 'byte')}")
     if settings.segment_max_age_ms is not None:
         parts[-1] += f" or {settings.segment_max_age_ms:,} ms"
-    parts += _policy_phrases(settings.default_policy)
+    parts += policy_phrases(settings.default_policy)
     if layout.revision != FIRST and settings.grace > 0:
         parts.append(f"a grace period of {counted(settings.grace, 'tick')}")
     parts += (f"{name} = {value}" for name, value in new_settings(settings).items())
@@ -447,7 +450,8 @@ def layout_text(layout: Layout) -> str:
     return f"The nodes {' '.join(nodes)}: {', '.join(parts)}."
 
 
-def _policy_phrases(policy: Policy) -> Iterator[str]:
+def policy_phrases(policy: Policy) -> Iterator[str]:
+    """Yield what a policy asks for, such as `spread by rack`."""
     if policy.spread_by is not None:
         least = "" if policy.min_domains is None else f" (at least {policy.min_domains})"
         yield f"spread by {policy.spread_by}{least}"

@@ -187,20 +187,23 @@ def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, 
             dimension.play(run, size)
         if run.breach is not None:
             what = f"a run with {dimension.words.format(size)}"
-            steps = enumerate(run.latest, run.steps - len(run.latest) + 1)
+            latest = enumerate(run.latest, run.steps - len(run.latest) + 1)
+            steps = [f"{number:,}. {step_text(played)}" for number, played in latest]
             result = refuted_by_a_run(LARGE_RUNS, what, run.breach, steps)
             break
     return {**result, "seconds": round(time.process_time() - started, 3)}
 
 
 def refuted_by_a_run(
-    name: str, what: str, breach: Breach, last_steps: Iterable[tuple[int, Played]]
+    name: str, what: str, breach: Breach, lines: Iterable[str]
 ) -> dict[str, object]:
-    """Return, as JSON, the result that a run breaks one of the invariants `ON_RECORDS`."""
+    """Return, as JSON, the result that a run breaks one of the invariants `ON_RECORDS`.
+
+    `lines` show the run, or its end.
+    """
     stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[breach.invariant].__doc__ or "")
     assert stated is not None, "an invariant's docstring begins with its clauses"
     clause, sentence = stated.groups()
-    steps = [f"{number:,}. {step_text(played)}" for number, played in last_steps]
     law = {
         "law": breach.invariant,
         "clause": clause,
@@ -210,7 +213,7 @@ def refuted_by_a_run(
         "unknown": None,
         "refuted": {
             "label": f"{what}: {sentence}",
-            "before": [cut_middle(each, LONGEST_LINE) for each in steps],
+            "before": [cut_middle(each, LONGEST_LINE) for each in lines],
             "changes": [],
             "after": [cut_middle(breach.harm, LONGEST_LINE)],
             "excluded_by": [],
