@@ -124,7 +124,12 @@ def test_the_printed_hash_is_the_portable_hash():
 def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
     assert f"After {service.RECOVERY_ROUNDS} rounds" in TEXT
     assert f"After `grace` and {service.BACKLOG_ROUNDS} more rounds" in TEXT
-    assert f"one of {service.TRIES} tries" in TEXT
+    assert f"up to {service.TRIES_AFTER_EXPIRY} attempts" in TEXT
+    assert f"within {service.HEALTH_CHECKS} requests" in TEXT
+    assert f"up to {max(service.CROWDS)} producers" in TEXT
+    assert f"that {service.HOPS} messages can follow one another" in TEXT
+    assert f"{service.QUIET_ROUNDS} quiet rounds in a row" in TEXT
+    assert f"`grace` is at least {service.LEAST_GRACE}" in TEXT
     assert f"carries {service.LEAST_CAPACITY} messages in a tick" in TEXT
     assert f"least {service.LEAST_PATIENCE} and `timeout` at least {service.LEAST_TIMEOUT}" in TEXT
 

@@ -30,7 +30,14 @@ from malachi_model.checker.model.network.revisions import (
     why_unknown,
 )
 from malachi_model.checker.model.network.role_errors import playing
-from malachi_model.checker.model.network.service import CLIENTS, READER, WRITER, Serve, Service
+from malachi_model.checker.model.network.service import (
+    CLIENTS,
+    LATER_OPTIONS,
+    READER,
+    WRITER,
+    Serve,
+    Service,
+)
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.truth import request_name, segment_name
 from malachi_model.checker.model.network.workload import KINDS
@@ -187,7 +194,7 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
     network = player.network
     match step:
         case Serve():
-            return _why_not_served(step)
+            return _why_not_served(player, step)
         case actions.Ask(request) if request.client in network.nodes:
             return f"{request.client} is a node: give the client another name"
         case actions.Ask(request) if not NAME.fullmatch(request.client):
@@ -233,7 +240,10 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return f"{node} is stopped" if is_stopped else unknown("node", node, network.nodes)
 
 
-def _why_not_served(plan: Serve) -> str | None:
+def _why_not_served(player: Player, plan: Serve) -> str | None:
+    for option in LATER_OPTIONS:
+        if getattr(plan, option) and not player.truth.terms.is_live_when_idle_or_busy:
+            return too_new(option, player.network.layout.revision)
     if not plan.names:
         return "names must have a topic"
     if not 0 <= plan.busy_rounds <= MOST_BUSY_ROUNDS:

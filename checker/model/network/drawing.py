@@ -27,7 +27,7 @@ from malachi_model.checker.model.network.actions import (
     SetClock,
     Stop,
 )
-from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix
+from malachi_model.checker.model.network.mixes import HEALING, Dice, Mix, with_later_options
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.rounds import MOST_MESSAGES
 from malachi_model.checker.model.network.service import CLIENTS, Serve, Service
@@ -130,9 +130,9 @@ class Drawer:
             self._serve(busy_rounds=dice.randint(2, 4))
         elif tolerates_a_loss and dice.chance(DISKS_IN_TURN):
             # Disks are lost one after the other, with healing in between.
-            for _ in range(dice.choice((2, 2, 2, 2, 2, 2, 3))):
+            for left in reversed(range(dice.choice((2, 2, 2, 2, 2, 2, 3)))):
                 self._play_faults(dice.randint(35, 80), loses_disk=True)
-                self._serve(busy_rounds=dice.randint(0, 1))
+                self._serve(busy_rounds=dice.randint(0, 1), is_last=left == 0)
         else:
             steps = dice.randint(150, 330) if self.mix.focus is HEALING else dice.randint(70, 250)
             if dice.chance(CALM_OPENING):
@@ -152,7 +152,7 @@ class Drawer:
                 self.player.do(action)
                 action = next(map(Deliver, self.network.in_flight), None)
 
-    def _serve(self, busy_rounds: int) -> None:
+    def _serve(self, busy_rounds: int, *, is_last: bool = True) -> None:
         """Run a liveness phase, in which clients ask at the same time for some rounds."""
         dice, mix = self.dice, self.mix
         keeps_writing = dice.chance(KEEP_WRITING)
@@ -166,6 +166,8 @@ class Drawer:
             cuts,
             demands_causes=False,
         )
+        if is_last:
+            plan = with_later_options(plan, self.player.truth, self.network.dead)
         self.script.append(plan)
         self.was_due = Service(self.player, plan).play()
 

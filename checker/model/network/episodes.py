@@ -34,7 +34,13 @@ from malachi_model.checker.model.network.actions import (
     SetClock,
     Stop,
 )
-from malachi_model.checker.model.network.mixes import FAULTS, Dice, Mix, kinds_for
+from malachi_model.checker.model.network.mixes import (
+    FAULTS,
+    Dice,
+    Mix,
+    kinds_for,
+    with_later_options,
+)
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.rounds import ROUND_MS
 from malachi_model.checker.model.network.service import Serve, Service
@@ -281,6 +287,7 @@ class Episodes:
             limits_links=dice.chance(limited_links),
             demands_causes=False,
         )
+        plan = with_later_options(plan, self.player.truth, self.network.dead)
         self.script.append(plan)
         self.was_due = Service(self.player, plan).play()
 

@@ -10,7 +10,7 @@ example, a run with the focus `HEALING` may get four brokers, only produces and 
 copies as faults, and a network that often delays `Tail` and `Remove`.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeVar
@@ -18,11 +18,11 @@ from typing import TypeVar
 from malachi_model.checker.model.network.new_settings import with_new_settings_drawn
 from malachi_model.checker.model.network.nodes import Layout, OldTopic
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
-from malachi_model.checker.model.network.service import LEAST_PATIENCE, LEAST_TIMEOUT
+from malachi_model.checker.model.network.service import LEAST_PATIENCE, LEAST_TIMEOUT, Serve
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.checker.model.network.workload import FIRST_KINDS, KINDS, Contents, Workload
 from malachi_model.reference.coordinating import RetentionPolicy
-from malachi_model.reference.target.values import Disk, Policy, Settings
+from malachi_model.reference.target.values import Address, Disk, Policy, Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, PolicyName, TopicName, VnodeId
 
@@ -59,6 +59,17 @@ UNCREATED_TOPIC = 0.2  # clients also name a topic that does not exist at first
 RECKLESS = 0.06  # rare, since too many losses void most guarantees
 TRUST_HEALTH_WHEN_REPLACING = 0.7  # a false healthy result does harm only if a disk is then lost
 TRUST_HEALTH = 0.2  # in runs with another focus
+
+# The liveness phase. A check under load costs as much as a whole run, so few runs have one.
+IDLE = 0.5  # it costs almost nothing, but the other runs let requests race with the coordinators
+HEALING_UNDER_LOAD = 0.05
+CROWD = 0.06  # of the runs with short segments
+FALSE_SUSPICION = 0.01
+FALSE_SUSPICION_WITH_A_SPARE = 0.2  # only then can placement avoid the suspected broker
+RETIREMENTS = 0.03
+RETIREMENTS_BESIDE_DEAD_BROKERS = 0.7  # few runs have any, and only then can too few be left
+SHORT_SEGMENT = 500
+"""Up to so many bytes, a few batches fill a segment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,4 +366,23 @@ def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
         is_reckless=dice.chance(RECKLESS),
         opening=kinds_for(layout, focus.opening),
         trusts_health="health" in kinds and dice.chance(trusting),
+    )
+
+
+def with_later_options(plan: Serve, truth: Truth, dead: Collection[Address]) -> Serve:
+    """Draw whether the last liveness phase of a run has an idle cluster, or a busy one."""
+    if not truth.terms.is_live_when_idle_or_busy:
+        return plan
+    # With dice of their own, so that a seed has the same faults under the terms of any revision.
+    dice, settings = Dice(plan.seed + 1), truth.settings
+    is_short = settings.segment_max_bytes <= SHORT_SEGMENT
+    has_spare = len(truth.in_service().difference(dead)) > settings.replicas
+    suspicion = FALSE_SUSPICION_WITH_A_SPARE if has_spare else FALSE_SUSPICION
+    return replace(
+        plan,
+        begins_idle=dice.chance(IDLE),
+        heals_under_load=dice.chance(HEALING_UNDER_LOAD),
+        serves_a_crowd=dice.chance(CROWD) and is_short,
+        suspects_a_live_broker=dice.chance(suspicion),
+        retires_brokers=dice.chance(RETIREMENTS_BESIDE_DEAD_BROKERS if dead else RETIREMENTS),
     )

@@ -8,7 +8,8 @@ taken. For example, `healing_finishes` does not ask which move a coordinator wou
 asks whether a copy is still missing, or whether any move is left that would improve a segment.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from itertools import combinations
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import is_unavailable
@@ -21,7 +22,7 @@ from malachi_model.checker.model.network.truth import (
     segment_name,
 )
 from malachi_model.reference.target.messages import Health, Roll, Unavailable
-from malachi_model.reference.target.values import Segment
+from malachi_model.reference.target.values import Policy, Segment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import InsufficientDomains
 from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId
@@ -46,6 +47,10 @@ class Answered(NamedTuple):
 
     call: Call
     live: frozenset[Broker]
+    down: frozenset[Broker] = frozenset()
+    """The brokers that do not run, and that a new segment may still have as a minority."""
+    retired: frozenset[Broker] | None = None
+    """The brokers whose retirement can justify a refusal, or None for all that are retired."""
 
 
 class Starved(NamedTuple):
@@ -55,11 +60,20 @@ class Starved(NamedTuple):
     capacity: int
 
 
+class QuietPeriod(NamedTuple):
+    """The last few rounds, in which a producer has written and nothing else has happened."""
+
+    before: Mapping[SegmentId, Segment]
+    """All segments, as they were at the beginning of those rounds."""
+    old: frozenset[SegmentId]
+    """The segments that have had time to reach their final place."""
+
+
 def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None:
     """[TGT-45] Every request gets a reply other than "unavailable". A request is refused for lack
     of failure domains only if there really are too few.
     """
-    call, live = answered
+    call = answered.call
     name = request_name(call.request)
     if call.result is None:
         return f"{name} gets no answer"
@@ -68,24 +82,35 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
     if any(isinstance(each, InsufficientDomains) for each in results_in(call.result)):
         # The topic may have been rebound meanwhile, and any of its policies justifies the refusal.
         policies = [truth.policy_of(listing.topic) for listing in truth.during(call)]
-        if all(
-            min(truth.settings.replicas, truth.domains(live & truth.in_service(), policy))
-            >= (policy.min_domains or 0)
-            for policy in policies
-        ):
+        if all(_has_enough_domains(truth, answered, policy) for policy in policies):
             return f"{name} is refused for lack of domains, and there are enough"
     return None
 
 
-def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | None:
-    """[TGT-42] A consumer that keeps retrying gets its next page, even over links of limited
-    capacity.
+def _has_enough_domains(truth: Truth, answered: Answered, policy: Policy) -> bool:
+    """Whether some replica set meets a policy, and has a majority that runs.
+
+    A further broker only adds to these sets, so it can never justify a refusal.
     """
+    retired = truth.retired if answered.retired is None else answered.retired
+    in_service = truth.members() - retired
+    live, down = answered.live & in_service, answered.down & in_service
+    replicas, needed = truth.settings.replicas, policy.min_domains or 0
+    if min(replicas, truth.domains(live, policy)) >= needed:
+        return True
+    return any(
+        len(live.intersection(brokers)) > replicas // 2 and truth.domains(brokers, policy) >= needed
+        for brokers in combinations(sorted(live | down), replicas)
+    )
+
+
+def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | None:
+    """[TGT-42] A consumer gets one page after the other, even over links of limited capacity."""
     call, capacity = starved
     if call.result is not None and not isinstance(call.result, Unavailable):
         return None
     name = request_name(call.request)
-    return f"no try up to {name} gets a page, on links that carry {capacity} messages in a tick"
+    return f"{name} gets no page, on links that carry {capacity} messages in a tick"
 
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
@@ -155,7 +180,7 @@ def health_says_yes_once_all_is_healed(truth: Truth, answered: Answered) -> str 
     """[TGT-64] Once all copies are healed and all dead brokers are retired, a health check reports
     a healthy result.
     """
-    call, live = answered
+    call, live = answered.call, answered.live
     if not isinstance(call.result, Health) or call.result.is_healed or not is_healed(truth, live):
         return None
     return f"{request_name(call.request)} is told that healing has not finished, and it has"
@@ -242,6 +267,21 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
     return None
 
 
+def the_cluster_comes_to_rest(truth: Truth, period: QuietPeriod) -> str | None:
+    """[TGT-23, TGT-47] Even if some nodes keep suspecting a live broker, the cluster stops moving
+    old segments, and stops sealing segments that are neither full nor old.
+    """
+    for name in sorted(truth.listings):
+        for segment in truth.segments_ever(name):
+            was, seal = period.before.get(segment.id), segment.seal
+            is_newly_sealed = was is None or was.seal is None
+            if seal and is_newly_sealed and not _should_roll(truth, segment, seal.sealed_at):
+                return f"segments are still sealed without need, such as {segment_name(segment.id)}"
+            if was is not None and segment.id in period.old and segment.moves > was.moves:
+                return f"{segment_name(segment.id)} is still being moved"
+    return None
+
+
 def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str | None:
     """[TGT-47] In a run without faults, a segment is sealed only if it is full, old or misplaced,
     if its range is retired, or if a client asked for a roll.
@@ -280,5 +320,6 @@ SERVICE_INVARIANTS = (
     repeated_consumes_make_progress,
     *BACKLOG_INVARIANTS,
     health_says_yes_once_all_is_healed,
+    the_cluster_comes_to_rest,
     *COST_INVARIANTS,
 )

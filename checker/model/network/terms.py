@@ -23,9 +23,18 @@ class Terms:
     """Otherwise a segment may expire by any policy that its topic has had, at today's age."""
     retires_only_spare_brokers: bool = True
     """Otherwise only the number of brokers is a reason to refuse a retirement."""
+    tries: int = 1
+    """How often a client may have to send a request that waits and then ends as unavailable."""
+    is_live_when_idle_or_busy: bool = True
+    """Otherwise liveness is checked only under a light load: see `service.LATER_OPTIONS`."""
+    counts_domains_of_dead_brokers: bool = True
+    """Otherwise a hard policy may refuse a produce whenever the live brokers span too few."""
 
 
 REVISION_2 = Terms(
+    tries=3,
+    is_live_when_idle_or_busy=False,
+    counts_domains_of_dead_brokers=False,
     expires_by_policy_of_the_moment=False,
     retires_only_spare_brokers=False,
 )

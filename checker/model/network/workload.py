@@ -231,6 +231,13 @@ class Workload:
         key, count = self.contents.key(self.dice), self.dice.choice(self.batches)
         return self._batch(request, name, [key] * count)
 
+    def one_record(
+        self, request: RequestId, name: TopicName, key: bytes | None, length: int = 0
+    ) -> Produce:
+        """Return a batch of one record, whose value has at least `length` bytes."""
+        value = f"{request.client}.{request.number}.0".encode().ljust(length, b"-")
+        return Produce(name, (Record(key, value),))
+
     def _batch(self, request: RequestId, name: TopicName, keys: Sequence[bytes | None]) -> Produce:
         """Draw a record for each key. The values say which request sent them first."""
         extras = EXTRAS if self._chance(WITH_EXTRAS) else ((), Millis(0))

@@ -73,6 +73,7 @@ OF_INVARIANTS = {
     "health_says_yes_once_all_is_healed": (
         "An operator waits for healing that has already finished."
     ),
+    "the_cluster_comes_to_rest": "The cluster keeps working for nothing.",
     "no_segment_is_closed_without_a_cause": "A segment was sealed without need.",
     "no_short_absence_moves_a_segment": "A copy was moved without need.",
     "no_record_is_replicated_over_and_over": "A primary floods a follower with the same record.",

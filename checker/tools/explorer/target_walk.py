@@ -27,7 +27,7 @@ from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
 from malachi_model.checker.model.network.role_errors import playing
 from malachi_model.checker.model.network.scope_runs import run_of
-from malachi_model.checker.model.network.service import Serve, Service
+from malachi_model.checker.model.network.service import LATER_OPTIONS, Serve, Service
 from malachi_model.checker.model.network.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.truth import request_name
 from malachi_model.checker.report.target_defects import play_defect
@@ -308,6 +308,8 @@ def token_of(step: Step) -> str:
     # Released links were made without these fields.
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
+    for option in LATER_OPTIONS:
+        text = text.replace(f", {option}=False", "")
     return f"{type(step).__name__.lower()}~{checksum(text)}"
 
 
