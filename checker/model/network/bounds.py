@@ -54,6 +54,15 @@ class Bounds:
     """How many further brokers run, and wait for an operator to add them."""
     grace: int = 0
     """The grace period. A scope has few ticks, so by default a suspicion counts at once."""
+    racks: tuple[str, ...] = ()
+    """The rack of each of the first brokers. With racks, each segment is spread over them."""
+    min_domains: int | None = None
+    """Makes the policy hard: how many racks a segment has to span."""
+    segment_max_age_ms: int | None = None
+    retention_max_age_ms: int | None = None
+    """Time passes only in `first`, so only what is there by then can be too old."""
+    healing_window: int = 4
+    healing_patience: int = 4
 
     @property
     def is_uncut(self) -> bool:

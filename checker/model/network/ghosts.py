@@ -51,8 +51,6 @@ from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, TopicName,
 FACTS, CALLS = "facts", "calls"
 FAULTS = "faults"
 """The variable with the indices of the faults that have happened."""
-NOW = 0
-"""The time on every clock. Segments roll and expire by their size in a scope."""
 
 Calls = Map[RequestId, Call]
 Harms = Mapping[str, str]
@@ -115,7 +113,9 @@ class Listed(NamedTuple):
         return Listed(vnode.name, bool(vnode.ring), vnode.entries, vnode.membership)
 
 
-def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message | None) -> Facts:
+def after_vnode_step(
+    facts: Facts, before: Listed, after: Listed, cause: Message | None, now: int
+) -> Facts:
     """Note what a vnode lists now, and that it has joined."""
     listings = facts.listings
     # The judges ask only which command or commit made a change. Any other cause would tell states
@@ -124,7 +124,7 @@ def after_vnode_step(facts: Facts, before: Listed, after: Listed, cause: Message
     for name, entry in after.entries.items():
         if entry != before.entries.get(name):
             history = listings.get(name) or (Listing(Topic(name)),)
-            if (listing := next_listing(history[-1], entry, cause, NOW)) is not None:
+            if (listing := next_listing(history[-1], entry, cause, now)) is not None:
                 listings = listings.set(name, (*history, listing))
     joined = facts.joined | {after.name} if after.has_joined else facts.joined
     memberships = with_membership(facts.memberships, after.membership)
@@ -135,9 +135,11 @@ class Judges:
     """Judges the states and the answers of one search."""
 
     def __init__(
-        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker]
+        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], now: int
     ) -> None:
         self.layout = layout
+        self.now = now
+        """The time on every clock. It passes only in the run that builds the initial state."""
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
         self.invariants = invariants
@@ -156,7 +158,7 @@ class Judges:
             calls,
             facts.promised,
             facts.joined,
-            latest_clock=NOW,
+            latest_clock=self.now,
             memberships=facts.memberships,
             suspected=self.suspected,
         )

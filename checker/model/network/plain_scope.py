@@ -8,6 +8,7 @@ from typing import Any
 from malachi_model.checker.model.network import implied_goals, wording
 from malachi_model.checker.model.network.actions import (
     Ask,
+    Elapse,
     Fire,
     LoseDisk,
     Restart,
@@ -71,7 +72,7 @@ class TargetScope:
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
-        self.judges = Judges(self.layout, invariants, self._suspected())
+        self.judges = Judges(self.layout, invariants, self._suspected(), self.first.network.now)
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
@@ -112,6 +113,8 @@ class TargetScope:
     def _read(self, lines: Sequence[str], kind: Any, word: str) -> list[Any]:  # noqa: ANN401 - a class, or a union
         actions = [self.reader.action(line) for line in lines]
         for line, action in zip(lines, actions, strict=True):
+            if isinstance(action, Elapse):
+                raise LineError(line, "belongs in `first`: time stands still during the search")
             if not isinstance(action, kind):
                 raise LineError(line, f"is no {word}")
         return actions

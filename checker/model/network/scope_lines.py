@@ -11,6 +11,7 @@ from malachi_model.checker.model.network.actions import (
     DamageCopy,
     Deliver,
     Drop,
+    Elapse,
     Fire,
     LoseDisk,
     Restart,
@@ -56,6 +57,7 @@ from malachi_model.spec.vocabulary import (
     ByteSize,
     Cursor,
     Group,
+    Millis,
     Offset,
     PolicyName,
     RangeId,
@@ -69,6 +71,7 @@ from malachi_model.spec.vocabulary import Sequence as Seq
 TOPIC, BITS = TopicName("t"), 2
 """The one topic of a scope. The key `b` lies in its lower half, and `a` in the upper."""
 GROUP = Group("g")
+RACK = "rack"
 PAGE = 10
 """How many records a consumer asks for, unless its line says otherwise."""
 KINDS = frozenset(kind.__name__ for kind in get_args(Message))
@@ -91,19 +94,28 @@ def layout_of(bounds: Bounds) -> Layout:
     size = 1 << RING_BITS
     at_topic = position_of(TOPIC.encode(), size)
     tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
-    limit = bounds.retention_max_bytes
+    most_bytes, most_ms = bounds.retention_max_bytes, bounds.retention_max_age_ms
+    retention = RetentionPolicy(
+        max_age_ms=None if most_ms is None else Millis(most_ms),
+        max_bytes=None if most_bytes is None else ByteSize(most_bytes),
+    )
     disks = tuple(Disk(Broker(name), 0) for name in _names("b", bounds.brokers + bounds.newcomers))
     settings = Settings(
         first_disks=disks[: bounds.brokers],
         replicas=bounds.replicas,
         tokens=Map((VnodeId(name), tokens[name]) for name in _names("v", bounds.vnodes)),
-        default_policy=Policy(
-            retention=RetentionPolicy(max_bytes=None if limit is None else ByteSize(limit))
+        attributes=Map(
+            (disk.broker, Map({RACK: rack}))
+            for disk, rack in zip(disks, bounds.racks, strict=False)
         ),
+        default_policy=Policy(RACK if bounds.racks else None, bounds.min_domains, retention),
         segment_max_bytes=bounds.segment_max_bytes,
         patience=bounds.patience,
         timeout=bounds.timeout,
         grace=bounds.grace,
+        segment_max_age_ms=bounds.segment_max_age_ms,
+        healing_window=bounds.healing_window,
+        healing_patience=bounds.healing_patience,
     )
     frontends, coordinators = _names("f", bounds.frontends), _names("c", bounds.coordinators)
     topics = (OldTopic(TOPIC, BITS),)
@@ -163,6 +175,8 @@ class Reader:
                 self.numbers[client] = self.numbers.get(client, 0) + 1
                 request = RequestId(client, self.numbers[client])
                 return Ask(request, frontend, _operation(line, words, request, brokers))
+            case [ms, "ms", "pass"]:
+                return Elapse(*_numbers(line, ms, "0"))
             case [node, "ticks"]:
                 return Fire(self.require(line, node, self.nodes))
             case [node, "ticks", "and", "suspects", *suspects] if suspects:

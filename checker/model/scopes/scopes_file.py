@@ -65,6 +65,9 @@ BOUNDS_OF_A_NETWORK = {
     "most_moves": (0, 9),
     "most_states": (1, 999_999_999),
     "service_samples": (0, 999_999),
+    "min_domains": (1, 9),
+    "healing_window": (1, 999),
+    "healing_patience": (1, 999),
 }
 BOUNDS_OF_A_WORLD = {
     "segments": (1, 99),
@@ -118,6 +121,9 @@ Where the sample is a tuple, the setting may have the type of any of its items.
 OF_A_NETWORK: Table = {
     **{each.name: [""] if each.default == () else each.default for each in fields(Bounds)},
     "retention_max_bytes": 0,
+    "retention_max_age_ms": 0,
+    "segment_max_age_ms": 0,
+    "min_domains": 0,
     "most_segments": (0, [0]),
     "most_states": 0,
     "goals": {},
@@ -277,6 +283,10 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
 
 
 def _network_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
+    if bounds.racks and len(bounds.racks) != bounds.brokers:
+        yield "racks", f"`racks` needs a name for each of the {bounds.brokers} `brokers`"
+    if bounds.min_domains is not None and not bounds.racks:
+        yield "min_domains", "`min_domains` counts racks: give each broker one in `racks`"
     if not bounds.is_uncut:
         for key in ("most_moves", "service_samples"):
             if key in own:

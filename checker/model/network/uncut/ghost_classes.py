@@ -130,7 +130,7 @@ class GhostClasses:
             written = facts.written.set(key, with_new_records(facts.written.get(key), span))
             facts = replace(facts, written=written)
         if note.listed is not None:
-            facts = after_vnode_step(facts, *note.listed)
+            facts = after_vnode_step(facts, *note.listed, self.judges.now)
         after = self.judges.after_answers(facts, calls, note.responses)
         return Ghost(*after, faults, bool(self.judges.in_ghosts((facts, calls), after)))
 

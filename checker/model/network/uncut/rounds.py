@@ -174,7 +174,7 @@ class FreeCoordinator:
         node, sends = self.system.scope.nodes[self.name], []
         for event in self._random_events(usual, others, random):
             try:
-                node, more = take_step(self.system.scope.wiring.roles, node, Offer(event, None))
+                node, more = take_step(self.system.scope.wiring, node, Offer(event, None))
             except Exception as error:
                 said = f"{type(error).__name__} in a random run of {self.name}"
                 raise UndecidedError(said) from error
@@ -272,10 +272,10 @@ class Share:
         listed, range_id = topic.segment(segment), segment.range_id
         if listed is None:
             return topic.has_expired(segment)
-        roles = self.system.scope.wiring.roles
+        wiring = self.system.scope.wiring
         try:
-            informed, _ = take_step(roles, self._informed(())[0], Offer(arrival, None))
-            _, sends = take_step(roles, informed, Offer(self.whole.ticks[0], None))
+            informed, _ = take_step(wiring, self._informed(())[0], Offer(arrival, None))
+            _, sends = take_step(wiring, informed, Offer(self.whole.ticks[0], None))
             later = tuple(it for _, it in sends if (key := subject_of(it)) and key >= segment)
         except Exception:  # noqa: BLE001 - a round on this very view raises it again
             return arrival
@@ -457,7 +457,7 @@ class Share:
         happening = system.signals.values[event].arrival if isinstance(event, int) else event
         self.whole.calls += 1
         try:
-            after, sends = take_step(system.scope.wiring.roles, node, Offer(happening, None))
+            after, sends = take_step(system.scope.wiring, node, Offer(happening, None))
             sent = 0
             for send in sends:
                 sent |= self._posted(send)

@@ -117,7 +117,7 @@ class Attempt:
             raise ModelError(f"{model.name}: the covering search cannot check {min(strange)}")
         kinds = astuple(scope.judges.invariants)
         kept = (tuple(it for it in kind if it.__name__ in self.laws) for kind in kinds)
-        judges = Judges(scope.layout, Invariants(*kept), scope.judges.suspected)
+        judges = Judges(scope.layout, Invariants(*kept), scope.judges.suspected, scope.judges.now)
         self.system = system = TargetSystem(
             scope, method.rounds, self._watch, is_slim=method.is_slim
         )
