@@ -134,8 +134,8 @@ class CheckRun(CheckState):
                 self.campaigns.drop_results()
             if not (self.is_broken or self.error):
                 self.try_excused_runs()
-            if self.lists_branches and playing is None and self.can_use_cache:
-                self.untaken = self.searches.untaken_branches()
+            if self.is_verbose and playing is None and self.can_use_cache:
+                self.measure_coverage()
             self.conclude_edit()
             if self.is_recording:
                 self.record_results()
@@ -150,6 +150,19 @@ class CheckRun(CheckState):
             if self.display_verdict == "changed" and not REQUEST.is_made:
                 self.locate_size_change()
         self.prove_edit()
+
+    def measure_coverage(self) -> None:
+        """Find the branches of the rules that the check has not reached, for `-v`."""
+        if self.lists_branches:
+            self.untaken = self.searches.untaken_branches()
+        names = [
+            scope.name
+            for scope, report in self.reports
+            if scope.is_target and scope.is_moderate and report.verdict == "holds"
+        ]
+        if names and not (self.is_named or self.is_broken or REQUEST.is_made):
+            METER.show("measuring how much of the target's roles the scopes reach")
+            self.role_coverage = self.searches.role_coverage(names, self.given["workers"])
 
     def search_in_parallel(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
         """Search the scopes and play the random runs in workers, and store the results.

@@ -22,6 +22,7 @@ from malachi_model.checker.versions.snapshots import Snapshot
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.check_edit import EditCheck
+    from malachi_model.checker.model.network.role_coverage import RoleCoverage
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
@@ -79,6 +80,8 @@ class CheckState:
     """The check of the edit, if the rules differ from the recorded ones."""
     untaken: list[Probe] | None = None
     """The branches of the reference that no scope or random run has taken, if that is measured."""
+    role_coverage: "RoleCoverage | None" = None
+    """How much of the target's roles the scopes have reached, if that is measured."""
     is_violation_shown: bool = False
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False

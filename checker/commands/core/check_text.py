@@ -1,5 +1,6 @@
 """The text that `check` prints after its last search."""
 
+import math
 import os
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -58,6 +59,7 @@ def _detail_lines(run: CheckState, skipped: Sequence[Scope]) -> Iterator[str]:
     if run.is_verbose:
         yield from run.campaigns.race_lines()
         yield from _branch_lines(run.untaken) if run.lists_branches else ()
+        yield from _role_coverage_lines(run)
     sampled = run.campaigns.lines()
     is_told = run.verdict != "holds" and (run.is_verbose or run.campaigns.failed_run)
     yield from sampled if is_told else ()
@@ -155,6 +157,22 @@ def _branch_lines(untaken: Sequence[Probe] | None) -> Iterator[str]:
         yield "Branches of reference/ were not measured: that needs the cache, and one machine."
         return
     yield f"Branches of reference/ (without target/) that no scope or run reached: {len(untaken)}"
-    for each in untaken:
+    yield from _probe_lines(untaken)
+
+
+def _role_coverage_lines(run: CheckState) -> Iterator[str]:
+    """Yield how much of the target's roles the scopes have reached, and what they have not."""
+    if (coverage := run.role_coverage) is None:
+        return
+    share = math.floor(1_000 * coverage.reached / coverage.total) / 10
+    yield (
+        f"Branch outcomes of reference/target/ that the scopes reached: {coverage.reached:,} of"
+        f" {coverage.total:,} ({share}%).{' Not reached:' if coverage.unreached else ''}"
+    )
+    yield from _probe_lines(coverage.unreached)
+
+
+def _probe_lines(probes: Sequence[Probe]) -> Iterator[str]:
+    for each in probes:
         place = path_in_model(each.path) or each.path
         yield f"  {place}:{each.line} in {each.function}: {each.missing}"

@@ -10,7 +10,8 @@ from itertools import chain, zip_longest
 from operator import call
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from malachi_model.checker.model.scopes.naming import model_of_scope
+from malachi_model.checker.model.scopes.naming import model_of_scope, scope_entries
+from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_scope
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
@@ -18,10 +19,11 @@ from malachi_model.checker.search.report import Report, collector_paused, making
 from malachi_model.checker.search.verdict_cache import VerdictCache, prune_verdicts
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.versions.probes import Probe
 
 if TYPE_CHECKING:
+    from malachi_model.checker.model.network.role_coverage import RoleCoverage
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
@@ -142,6 +144,41 @@ class Searches(ExitStack):
         if self._verdict_cache is None or not self._keys:
             return None
         return self._verdict_cache.untaken_branches(self._keys.values())
+
+    def role_coverage(self, names: Sequence[str], workers: int) -> "RoleCoverage | None":
+        """Return how much of the target's roles some listed scopes reach; None if interrupted.
+
+        Probes slow a search, so this searches the scopes a second time. The results are cached.
+        """
+        from malachi_model.checker.model.network import role_coverage  # noqa: PLC0415 - slow to import
+
+        verdicts = self._recording_cache
+        labels = tuple(each.name for each in role_coverage.all_outcomes())
+        reached: set[str] = set()
+        tasks: list[Callable[[], frozenset[str]]] = []
+
+        def measure(name: str, key: str | None) -> frozenset[str]:
+            found = role_coverage.reached_in(name, bounds_of(name, scope_entries()))
+            if verdicts is not None and key is not None and not REQUEST.is_made:
+                verdicts.write(key, found)
+            return found
+
+        for name in names:
+            key = None
+            with suppress(UnknownValueError):  # the search of the scope has warned of that
+                key = verdicts and verdicts.key((target_scope(name, scope_entries()).build, labels))
+            stored = verdicts.read(key) if verdicts and key else None
+            if stored is None:
+                tasks.append(partial(measure, name, key))
+            else:
+                reached |= stored
+        with collector_paused():
+            batches = [
+                range(len(tasks))[at : at + TOGETHER] for at in range(0, len(tasks), TOGETHER)
+            ]
+            for _, found in map_in_workers(call, tasks, workers, batches):
+                reached |= found
+        return None if REQUEST.is_made else role_coverage.coverage_of(reached)
 
     def _is_unaffected(self, job: Job) -> bool:
         """Return whether the last search of the job's group ran no function that was edited since.
