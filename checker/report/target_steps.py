@@ -40,6 +40,8 @@ POLLS = (m.ListTopics, m.ListCopies, m.CheckDisk)
 REPORTS = (m.View, m.Inventory, m.Members, m.Moved)
 MOST_OF_A_KIND = 2
 """Of the steps that differ in the same way, the first and the last ones are shown in full."""
+MOST_MARKS = 10
+"""How many marks of a run are shown in full."""
 MOST_IN_A_PHASE = 30
 """How many unmarked steps of a phase without faults are shown: its first and its last ones."""
 REQUEST_NUMBER = re.compile(r"\b([a-z][\w#]*)\.\d+")
@@ -220,6 +222,11 @@ def _choose_marks(steps: Sequence[Told]) -> None:
         scripted = [told for told in alike[1:] if not told.in_round]
         for told in (alike[0], *scripted[1 - MOST_OF_A_KIND :]):
             told.is_mark_in_full = True
+    # An edit may change many steps harmlessly. What a node sends late in the run says the most.
+    later = [told for told in steps if told.is_mark_in_full][1:]
+    later.sort(key=lambda told: told.mark is not None and told.mark.changes_messages)
+    for told in later[: 1 - MOST_MARKS]:
+        told.is_mark_in_full = False
 
 
 def numbered_lines(

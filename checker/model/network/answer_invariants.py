@@ -150,8 +150,8 @@ def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
             at = until + (skip.offsets or 0)
     if skips or page.records != tuple(expected):
         got, wanted = ([each.offset for each in records] for records in (page.records, expected))
-        passed = f"its cursor passes the records at {wanted}, which it does not report as skipped"
-        return f"the page has the records at the offsets {got}, although {passed}"
+        has = f"the records at the offsets {got}" if got else "no records"
+        return f"the page has {has}, although its cursor passes the offsets {wanted} without a skip"
     return None
 
 
