@@ -369,7 +369,7 @@ def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name
 
     shrunk = trials.shrink(failure, programs)
 
-    saved = (defect.shown_in.layout, shrunk.run.script)
+    saved = (shrunk.run.player.network.layout, shrunk.run.script)
     assert len(shrunk.run.script) < len(failure.run.script)
     assert trials.play_saved(*saved, programs).failure.rule == failure.rule
     assert trials.play_saved(*saved, programs_of(defect.role, tmp_path)).failure is None
