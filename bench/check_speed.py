@@ -1,10 +1,11 @@
-"""How much CPU time does `check` take, cold and after an edit, beside a cold one of a release?
+"""How much CPU time does `check` take, cold and after a correct edit, beside the last release?
 
     python -m bench.check_speed RELEASE [PATCH]
 
-RELEASE is a checkout of 0434f99f. The patch should be a correct change, since a breach ends a check
-early. The default one changes a step of most runs. The check after the edit has no proof. It has
-the cache of the cold one, as a user's has, or with `--cold-edit` none. Each check runs once.
+RELEASE is a checkout of b518dc47, and the rules of this checkout have to be recorded. Each of the
+two runs a cold check, and then a check after the patch, with the cache of the cold one as a user's
+has. The patch should be a correct change, since a violation ends a check early. The default one
+changes a step of most runs. The checks after the edit have no proof. Each check runs once.
 """
 
 import argparse
@@ -15,49 +16,57 @@ from tempfile import TemporaryDirectory
 from bench.blind_defects import cpu_seconds_of_children
 from bench.checkouts import ROOT, Checkout
 from bench.design_changes import outcome_of
-from bench.pinned_patches import patched
+from bench.pinned_patches import change_rules, patched
 from malachi_model.checker.support.checkouts import has_sources
+from malachi_model.checker.versions.recorded_rules import are_rules_edited
 
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
-MOST_COLD, MOST_AFTER_AN_EDIT = 1.4, 2.25
+MOST_COLD, MOST_AFTER_AN_EDIT = 0.5, 0.8
 
 
-def cpu_seconds(copy: Checkout, expected: str, *options: str) -> float:
+def cpu_seconds(title: str, copy: Checkout, expected: str, *options: str) -> float:
     """Measure a check. It has to end with the expected outcome, or its time says nothing."""
     begun = cpu_seconds_of_children()
     done = copy.run("check", "--format", "json", *options)
     seconds = cpu_seconds_of_children() - begun
     outcome, evidence = outcome_of(done)
     if outcome != expected or (outcome == "no edit" and done.returncode):
-        raise SystemExit(f"{outcome}, exit {done.returncode}, {seconds:.0f} CPU s: {evidence}")
+        said = f"{title}: {outcome}, exit {done.returncode}, {seconds:.0f} CPU s: {evidence}"
+        raise SystemExit(said)
+    print(f"{title:<28} {seconds:5.0f} CPU s", flush=True)
     return seconds
 
 
 def main() -> None:
-    """Print the three times and the two ratios, and fail if a ratio is too high."""
+    """Print the four times and their ratios, and fail if a ratio is too high."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("release", type=Path)
     parser.add_argument("patch", type=Path, nargs="?", default=PATCH)
-    parser.add_argument("--cold-edit", action="store_true")
+    parser.add_argument("--cold-edit", action="store_true", help="empty the caches before the edit")
     given = parser.parse_args()
     if not has_sources(given.release):
         parser.error(f"{given.release} is no checkout: make one with `git worktree add`")
     if not given.patch.is_file():
         parser.error(f"{given.patch} is no file")
+    if are_rules_edited():
+        parser.error("a cold check would also try the edit of the rules: run `make record` first")
     with TemporaryDirectory() as folder:
         new = Checkout(Path(folder) / "new")
-        cold = cpu_seconds(new, "no edit")
-        print(f"cold               {cold:5.0f} CPU s", flush=True)
-        base = cpu_seconds(Checkout(Path(folder) / "old", given.release.resolve()), "no edit")
-        print(f"cold, the release  {base:5.0f} CPU s", flush=True)
-        if given.cold_edit:
-            shutil.rmtree(new.cache)
+        old = Checkout(Path(folder) / "old", given.release.resolve())
+        cold = cpu_seconds("cold", new, "no edit")
+        old_cold = cpu_seconds("cold, the release", old, "no edit")
+        print(f"cold: {cold / old_cold:.2f} times the release's (at most {MOST_COLD})", flush=True)
+        for copy in (new, old) if given.cold_edit else ():
+            shutil.rmtree(copy.cache)
         with patched(new, given.patch):
-            edited = cpu_seconds(new, "changed", "--no-proof")
-        print(f"after the edit     {edited:5.0f} CPU s")
-    print(f"cold: {cold / base:.2f} times the release's (at most {MOST_COLD})")
-    print(f"after the edit: {edited / base:.2f} times (at most {MOST_AFTER_AN_EDIT})")
-    raise SystemExit(cold > MOST_COLD * base or edited > MOST_AFTER_AN_EDIT * base)
+            edited = cpu_seconds("after the edit", new, "changed", "--no-proof")
+        change_rules(old.root, given.patch)
+        old_edited = cpu_seconds("after the edit, the release", old, "changed", "--no-proof")
+    print(
+        f"after the edit: {edited / old_edited:.2f} times the release's (at most"
+        f" {MOST_AFTER_AN_EDIT}), and {edited / old_cold:.2f} times the release's cold check"
+    )
+    raise SystemExit(cold > MOST_COLD * old_cold or edited > MOST_AFTER_AN_EDIT * old_edited)
 
 
 if __name__ == "__main__":
