@@ -9,7 +9,7 @@ from malachi_model import Cluster, FunctionError, RequestError, Roles, check
 from malachi_model.checker.library.older_functions import NEW_DUTIES
 from malachi_model.checker.model.network.revisions import frozen
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target import store
+from malachi_model.reference.target import placement, store
 from malachi_model.spec.vocabulary import Cursor
 
 ROLES = ("store", "vnode", "frontend", "coordinator")
@@ -159,3 +159,16 @@ def test_a_released_body_that_breaks_a_new_promise_is_told_what_it_lacks(tmp_pat
 def test_each_rule_with_new_duties_exists():
     for module, name in (rule.split(".") for rule in NEW_DUTIES):
         assert callable(getattr(today(module), name))
+
+
+def test_a_rule_is_called_without_the_arguments_that_it_has_gained_since(tmp_path):
+    calls = []
+
+    def choose_brokers(settings, policy, segment_id, suspects):
+        calls.append(segment_id)
+        return placement.choose_brokers(settings, policy, segment_id, suspects)
+
+    scope = scope_of(tmp_path, [], "p1 asks f1 to produce a")
+
+    assert check(scope, rules={"placement.choose_brokers": choose_brokers})
+    assert calls

@@ -29,6 +29,7 @@ from malachi_model.reference.target.messages import (
     Read,
     RecordSeal,
     Request,
+    RetireBroker,
     Roll,
     Send,
     SendTail,
@@ -478,3 +479,23 @@ def test_waiting_for_a_sealed_segment_makes_no_suspect():
     node.on(Tick(NOW))
 
     assert not node.state.suspects
+
+
+def test_the_job_that_has_waited_longest_acts_first():
+    """[TGT-45]"""
+    older, younger = RequestId("z", 1), RequestId("a", 1)
+    node = working_on(Describe("t"))
+    node.gets(View(P, topic()))
+    node.gets(Request(older, BATCH))
+    node.on(Tick(NOW))
+    node.gets(Request(younger, BATCH))
+
+    assert node.on(Tick(NOW)) == opening(request=older, ticks=2) + opening(request=younger, ticks=1)
+
+
+def test_a_retirement_carries_the_suspects():
+    """[TGT-37]"""
+    node = working_on(RetireBroker("b1"))
+    suspects = frozenset({"b2"})
+
+    assert node.on(Tick(NOW, suspects)) == [Send("v1", Forward(P, RetireBroker("b1"), suspects))]

@@ -40,7 +40,7 @@ from malachi_model.checker.model.network.revisions import FIRST, LATEST, has_cla
 from malachi_model.checker.model.network.service import Serve, Service
 from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.simplifying import Simplifier, Variant
-from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
+from malachi_model.checker.model.network.stage import Stage, StageError, small_layout
 from malachi_model.checker.model.network.statements import statement_of
 from malachi_model.checker.model.network.transport import Played
 from malachi_model.checker.report.target_causes import program_cause
@@ -219,7 +219,7 @@ def play_race(
             # A correct role may make other choices than those for which the race is written.
             trial.remark = f"the race was not reached: {error}"
         if serves:
-            stage.end_faults(Serve(0, (TOPIC,)))
+            stage.end_faults(race.plan)
     return trial
 
 

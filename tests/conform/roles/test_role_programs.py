@@ -18,6 +18,8 @@ from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.conform.roles.trials import blame
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target.values import Policy
 from tests.support.releases import DATA, unpack
 from tests.support.roles import ROLES, play
 
@@ -173,3 +175,18 @@ def test_the_processes_of_a_cluster_end(how, wrong_store, tmp_path):
 def test_a_cluster_refuses_wrong_programs(programs):
     with pytest.raises((TypeError, ValueError)):
         Cluster(programs=programs)
+
+
+def test_a_cluster_with_a_program_of_revision_2_runs_that_revision(tmp_path):
+    unpack(DATA / "b518dc47" / "files.tgz", tmp_path)
+    programs = {"coordinator": ["node", tmp_path / "programs/coordinator.js"]}
+    keeps_nothing = Policy(retention=RetentionPolicy(max_bytes=0))
+
+    with Cluster(programs=programs, policy=keeps_nothing, check_invariants=True) as cluster:
+        cluster.create_topic("t")
+        cluster.produce("t", b"a")
+        cluster.roll("t")
+        cluster.settle()
+
+        # Today's rules would demand that its `Expire` names the topic's version.
+        assert cluster.segments("t") == []

@@ -4,10 +4,12 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
+from malachi_model.checker.model.defects.target import load_arrangements as load_runs
 from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
     seeder,
+    with_messages,
     with_segments,
     without,
 )
@@ -258,3 +260,23 @@ def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
         if listed.policy is not None
     )
     return misconfigured(coordinator.step, node, event, {"policies": policies})
+
+
+@seeded(124, Tick, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
+def expiry_names_no_version(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-50] A coordinator does not say from which version of a topic it took the policy."""
+    stepped = coordinator.step(node, event)
+    return with_messages(stepped, m.Expire, lambda expiry: m.Expire(expiry.segment_id))
+
+
+# Healing under load.
+
+
+@seeded(125, Tick, load_runs.busy_healing, service.healing_finishes)
+def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-65] A lost transfer counts as under way for as long as later ones keep arriving."""
+    ageless = Map(
+        (broker, Map((segment_id, replace(it, age=0)) for segment_id, it in transfers.items()))
+        for broker, transfers in node.transfers.items()
+    )
+    return coordinator.step(replace(node, transfers=ageless), event)

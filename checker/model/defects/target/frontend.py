@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
 from malachi_model.checker.model.defects.target import client_arrangements as client_runs
+from malachi_model.checker.model.defects.target import load_arrangements as load_runs
 from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     seeder,
@@ -490,3 +491,12 @@ def health_waits_for_a_retired_broker(node: Frontend, event: Delivery[m.Audited]
     """[TGT-64] A health check treats retired brokers as if they were not retired."""
     everyone = replace(event.message.membership, retired=frozenset())
     return frontend.hear_reply(node, replace(event.message, membership=everyone))
+
+
+# Load.
+
+
+@seeded(127, m.View | m.Absent | Tick, load_runs.crowd, service.every_valid_request_succeeds)
+def producers_hide_their_age(node: Frontend, event: Delivery[m.View | m.Absent] | Tick) -> Stepped:
+    """[TGT-37] A frontend does not tell the vnode how long a produce has waited."""
+    return with_messages(frontend.step(node, event), m.OpenSegment, lambda it: replace(it, ticks=0))

@@ -32,6 +32,8 @@ class Arrangement:
 
     layout: Layout
     arrange: Callable[[Stage], None]
+    plan: Serve = Serve(0, (TOPIC,))  # noqa: RUF009 - it is frozen
+    """The liveness phase that follows."""
 
     def play(self, roles: Roles, who: str) -> Run:
         """Play the run up to its first breach. Raises ModelError if a role misbehaves."""
@@ -40,7 +42,7 @@ class Arrangement:
         # If these roles do not get into the race, the run ends there without a breach.
         with playing(stage.player, who), suppress(StageError):
             self.arrange(stage)
-            was_due = stage.end_faults(Serve(0, (TOPIC,)))
+            was_due = stage.end_faults(self.plan)
         return Run(stage.player, tuple(stage.script), was_due)
 
     def play_for_harm(self, roles: Roles) -> Run:
@@ -51,7 +53,7 @@ class Arrangement:
             self.arrange(stage)
         script = [
             replace(line, demands_causes=False) if isinstance(line, Serve) else line
-            for line in (*stage.script, Serve(0, (TOPIC,)))
+            for line in (*stage.script, self.plan)
         ]
         return play_script(self.layout, script, roles)
 

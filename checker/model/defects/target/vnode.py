@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.defects.target import arrangements as runs
 from malachi_model.checker.model.defects.target import client_arrangements as client_runs
+from malachi_model.checker.model.defects.target import load_arrangements as load_runs
 from malachi_model.checker.model.defects.target import operator_arrangements as operator_runs
 from malachi_model.checker.model.defects.target.seeding import (
     misconfigured,
@@ -20,14 +21,14 @@ from malachi_model.checker.model.network import listing_invariants as listings
 from malachi_model.checker.model.network import operator_invariants as operators
 from malachi_model.checker.model.network import service_invariants as service
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target import vnode
+from malachi_model.reference.target import placement, vnode
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.ring import name_in
-from malachi_model.reference.target.values import Log, Membership, Segment, Topic
+from malachi_model.reference.target.values import Log, Membership, Policy, Segment, Topic
 from malachi_model.reference.target.vnode import Proposal, Stepped, Vnode
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Refusal
+from malachi_model.spec.replies import InsufficientDomains, Refusal
 from malachi_model.spec.vocabulary import Broker, RangeId, TopicName
 
 seeded = seeder("vnode")
@@ -414,3 +415,63 @@ def grace_period_never_ends(node: Vnode, event: Delivery[m.ListTopics]) -> Stepp
 def membership_is_sent_once(node: Vnode, event: Tick) -> Stepped:
     """[TGT-59] A vnode does not repeat the membership to the other vnodes."""
     return without(vnode.step(node, event), lambda message: isinstance(message, m.Members))
+
+
+# Policies, racks and load.
+
+
+@seeded(123, m.Expire, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
+def outdated_expiry_counts(node: Vnode, event: Delivery[m.Expire]) -> Stepped:
+    """[TGT-27] A vnode applies an `Expire` although the topic has changed since it was decided."""
+    return vnode.step(node, replace(event, message=m.Expire(event.message.segment_id)))
+
+
+@seeded(126, m.OpenSegment, load_runs.crowd, service.every_valid_request_succeeds)
+def producers_are_served_by_name(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
+    """[TGT-55] The producers that wait for a segment are answered in the order of their names."""
+    return vnode.step(node, replace(event, message=replace(event.message, ticks=0)))
+
+
+@seeded(128, m.Forward, load_runs.retirement_beside_the_dead, service.every_valid_request_succeeds)
+def dead_brokers_count_as_left(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
+    """[TGT-58] A vnode counts on suspected brokers when it lets another one retire."""
+    return vnode.step(node, replace(event, message=replace(event.message, suspects=frozenset())))
+
+
+@seeded(129, m.Forward, load_runs.retirement_of_a_rack, service.every_valid_request_succeeds)
+def needed_rack_retires(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
+    """[TGT-58] A vnode lets the last broker of a rack retire, although a policy needs the rack."""
+    return misconfigured(vnode.step, node, event, {"default_policy": Policy(), "policies": Map()})
+
+
+@seeded(
+    130, m.OpenSegment, load_runs.spare_beside_a_dead_rack, service.every_valid_request_succeeds
+)
+def spare_broker_beats_a_hard_policy(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
+    """[TGT-23] A vnode refuses a segment, rather than take a suspected broker beside a spare."""
+    asked, settings = event.message, node.membership.applied_to(node.settings)
+    trusted = set(node.membership.in_service(node.settings)) - asked.suspects
+    if asked.topic not in node.entries or len(trusted) < settings.replicas:
+        return None
+    policy = settings.policy_of(node.entries[asked.topic].topic)
+    covered = placement.most_domains(settings, policy, trusted)
+    if policy.min_domains is None or covered >= policy.min_domains:
+        return None
+    refusal = m.Decided(asked.request, InsufficientDomains(covered, policy.min_domains))
+    return node, (m.Send(event.sender, refusal),)
+
+
+@seeded(131, m.OpenSegment, load_runs.frontend_suspects_a_rack, service.the_cluster_comes_to_rest)
+def frontend_keeps_a_follower_away(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
+    """[TGT-23] A vnode leaves a rack out of a segment because only the frontend suspects it."""
+    after, sends = vnode.step(replace(node, avoided=node.avoided | event.message.suspects), event)
+    return replace(after, avoided=node.avoided), sends
+
+
+@seeded(
+    132, m.OpenSegment, load_runs.coordinators_suspect_a_rack, service.the_cluster_comes_to_rest
+)
+def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
+    """[TGT-23] A vnode puts each new segment on a broker that the coordinators cannot reach."""
+    after, sends = vnode.step(replace(node, absences=Map()), event)
+    return replace(after, absences=node.absences), sends
