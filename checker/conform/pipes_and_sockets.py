@@ -66,6 +66,10 @@ class Streams:
         os.set_blocking(write_to, False)
         self._turn_ms = limits.start_ms
 
+    def source_inode(self) -> int:
+        """Return the inode of the pipe or socket from which the adapter's messages are read."""
+        return os.fstat(self._read_from).st_ino
+
     def stderr_tail(self) -> bytes:
         """Return the end of what the adapter wrote on standard error."""
         self._drain_stderr()
@@ -378,6 +382,10 @@ class Program:
             complaints = self.stderr_tail().decode(errors="replace").splitlines()[-FAREWELL_LINES:]
             complain(f"warning: after `bye`, the adapter {describe_exit_code(code)}", complaints)
 
+    def output_inode(self) -> int:
+        """Return the inode of the program's output, by which a trace of its calls names it."""
+        return self._streams.source_inode()
+
     def end_input(self) -> None:
         """Close the program's input, which tells it to end."""
         self._files[0].close()
@@ -449,12 +457,15 @@ class Socket(Program):
                 raise StartError(said) from None
             raise
         self._address = ""
-        if self._token and message["type"] == "hello":
-            shown = received.get("token")
+        if self._token:
+            # A role of the target protocol has its fields inside an envelope.
+            body = received.get("body")
+            shown = (body if isinstance(body, dict) else received).get("token")
             if not isinstance(shown, str) or not hmac.compare_digest(
                 shown.encode(errors="replace"), self._token.encode()
             ):
                 raise ChannelError("error/protocol", "sent the wrong token")
+            self._token = ""
         return received
 
     def close(self) -> None:

@@ -1,8 +1,10 @@
 """Plays the test of a role against step functions in this process."""
 
+from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.conform.roles.default_runs import default_names, plays_named
+from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.model.network.nodes import Roles
@@ -25,3 +27,9 @@ def first_failure(programs, names=None):
     """Return the failure of the first of these runs, or of the default ones, or None."""
     plays = plays_named(programs.roles, names or default_names(programs.roles))
     return next(filter(None, (each(programs).failure for each in plays.values())), None)
+
+
+def try_few_faults(monkeypatch):
+    """Leave each role only its first workload of durability, with a small sample of faults."""
+    for role, (first, *_) in list(WORKLOADS.items()):
+        monkeypatch.setitem(WORKLOADS, role, (replace(first, power_losses=45, damages=18),))

@@ -6,20 +6,28 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from junitparser import Skipped
 
-from malachi_model.checker.conform.channel import Line, format_transcript
+from malachi_model.checker.commands.conform import role_durability
+from malachi_model.checker.conform.channel import ChannelError, Line, format_transcript
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import infrequent_gc
-from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
+from malachi_model.checker.conform.pipes_and_sockets import (
+    StartError,
+    start_over_pipes,
+    start_over_tcp,
+)
 from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import default_runs, trials
+from malachi_model.checker.conform.roles.durability import runs as durability
+from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.programs import (
     EXIT_SECONDS,
@@ -46,7 +54,7 @@ from malachi_model.checker.model.defects.target.catalogue import (
     defect_roles_in,
     target_defect_named,
 )
-from malachi_model.checker.model.network.actions import Elapse
+from malachi_model.checker.model.network.actions import Elapse, Restart
 from malachi_model.checker.model.network.revisions import LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
@@ -93,9 +101,16 @@ class RoleOptions:
     transcript_path: Path | None
     start_ms: int
     turn_ms: int
+    tcp: bool
+    require_durability: bool
 
-    def starters(self) -> dict[str, Callable[[], Process]]:
-        """Return the function that starts one process, for each role that is tested."""
+    @property
+    def limits(self) -> Limits:
+        """The time limits of each process."""
+        return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms)
+
+    def commands(self) -> dict[str, Sequence[str]]:
+        """Return the command of each role that is tested. That of the reference is empty."""
         if self.role is None and (self.reference or self.argv):
             said = "--program takes its command in one word, as in --program 'store=node store.js'"
             raise CommandError(f"a PROGRAM or --reference needs --role; {said}")
@@ -106,11 +121,28 @@ class RoleOptions:
             if role in commands:
                 raise CommandError(f"two programs are given for the {role}: leave one out")
             commands[role] = argv
-        limits = replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms)
+        if self.tcp and not any(commands.values()):
+            raise CommandError("--tcp needs a PROGRAM: the reference runs inside the harness")
+        return commands
+
+    def starters(self) -> dict[str, Callable[[], Process]]:
+        """Return the function that starts one process, for each role that is tested."""
+        start = start_role_over_tcp if self.tcp else start_over_pipes
         return {
-            role: partial(start_over_pipes, argv, limits) if argv else partial(RoleServer, role)
-            for role, argv in commands.items()
+            role: partial(start, argv, self.limits) if argv else partial(RoleServer, role)
+            for role, argv in self.commands().items()
         }
+
+    def storing_commands(self) -> dict[str, Sequence[str]]:
+        """Return the commands whose durability can be tested: those of a store and of a vnode."""
+        return {role: argv for role, argv in self.commands().items() if argv and role in WORKLOADS}
+
+    def durability_names(self) -> list[str]:
+        """Return the selected runs of durability."""
+        is_other_selection = not self.only and (self.walks is not None or self.seed is not None)
+        if self.files or is_other_selection or not self.storing_commands():
+            return []
+        return [name for name in durability.NAMES if name_matches(name, self.only)]
 
     def command(self, *selection: str) -> str:
         """Return the command that tests the same programs in some runs."""
@@ -121,12 +153,24 @@ class RoleOptions:
         for each in self.programs:
             words += ["--program", each]
         words += selection
+        if self.tcp:
+            words.append("--tcp")
+        if self.require_durability:
+            words.append(role_durability.STRICT)
         # Whether a program hangs depends on these limits.
         if self.start_ms != Limits().start_ms:
             words += ["--start-ms", str(self.start_ms)]
         if self.turn_ms != Limits().turn_ms:
             words += ["--turn-ms", str(self.turn_ms)]
         return shell_command([*words, *program])
+
+
+def start_role_over_tcp(argv: Sequence[str], limits: Limits) -> Process:
+    """Start a process, and wait until it connects. Raises StartError."""
+    try:
+        return start_over_tcp(argv, limits)
+    except ChannelError as error:
+        raise StartError(f"the program did not start: it {error}") from None
 
 
 def read_program(given: str) -> tuple[str, list[str]]:
@@ -161,11 +205,20 @@ class Results:
     """The cases that broke nothing but are no pass, each with the reason."""
     bad_exit: ProgramError | None = None
     """Set if a process ended with an error after the last run."""
+    faults: Counter[str] = field(default_factory=Counter)
+    """How many faults of each kind the programs' nodes had in the runs that passed."""
+    outcomes: list[durability.Outcome] = field(default_factory=list)
+    """The runs of durability. Those that passed are also in `passed`."""
+
+    @property
+    def lost_data(self) -> durability.Outcome | None:
+        """The run of durability that has failed, if one has."""
+        return next((each for each in self.outcomes if each.has_failed), None)
 
     @property
     def has_failed(self) -> bool:
         """Whether a run has failed, or a process has ended with an error."""
-        return self.failed is not None or self.bad_exit is not None
+        return any(each is not None for each in (self.failed, self.bad_exit, self.lost_data))
 
 
 def run_role(asked: RoleOptions) -> int:
@@ -173,13 +226,17 @@ def run_role(asked: RoleOptions) -> int:
     starts = asked.starters()
     roles = tuple(starts)
     plays = selected_plays(asked, roles)
-    METER.announce(f"testing the {' and the '.join(roles)} in {counted(len(plays), 'run')}")
+    selected = len(plays) + len(asked.durability_names()) * len(asked.storing_commands())
+    METER.announce(f"testing the {' and the '.join(roles)} in {counted(selected, 'run')}")
     with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
         programs = Programs(starts, Path(root))
         try:
             with infrequent_gc():
                 results = play_all(asked, programs, plays)
             results.bad_exit, lingering = programs.finish()
+            programs.close()
+            with infrequent_gc():
+                add_durability(asked, programs, Path(root), results)
         except StartError as error:
             said = f"{error}; no {' or '.join(roles)} was tested"
             write_start_error(asked, said)
@@ -188,18 +245,17 @@ def run_role(asked: RoleOptions) -> int:
             programs.close()
     results.remarks += closing_remarks(results, programs, lingering)
     report: list[str] = []
-    for line in report_lines(asked, results):
+    for line in chain(report_lines(asked, results), coverage_lines(asked, results, programs)):
         say(printable(line))
         report.append(line)
-    idle = [role for role in roles if not results.steps[role]]
+    tested = {each.role for each in results.outcomes}
+    idle = [role for role in roles if not results.steps[role] and role not in tested]
     if not results.has_failed and idle and not results.undecided:
         said = f"no step of the selected runs reaches a {idle[0]}: select others"
         raise CommandError(said, Exit.UNDETERMINED)
-    verdict = verdict_line(roles, results, len(plays))
+    verdict = verdict_line(roles, results, selected)
     say(verdict)
-    write_transcript(
-        asked, programs.lines if results.failed is None else results.failed[1].transcript
-    )
+    write_transcript(asked, transcript_of(results, programs))
     if asked.junit_path is not None:
         write_file(asked.junit_path, junit_report("+".join(roles), results))
     if asked.markdown_path is not None:
@@ -208,7 +264,79 @@ def run_role(asked: RoleOptions) -> int:
         raise results.error
     if results.has_failed:
         return Exit.BROKEN
-    return Exit.UNDETERMINED if results.undecided else Exit.OK
+    return Exit.UNDETERMINED if results.undecided or not results.passed else Exit.OK
+
+
+def add_durability(asked: RoleOptions, programs: Programs, root: Path, results: Results) -> None:
+    """Play the selected runs of durability, unless a run has failed."""
+    names, starts, commands = asked.durability_names(), asked.starters(), asked.storing_commands()
+    if results.failed is not None and results.error is None:
+        # If a node has forgotten something in a restart, a trace can say which write is missing.
+        failure = results.failed[1]
+        is_at_restart = any(isinstance(step, Restart) for step in failure.run.script[-1:])
+        names = [name for name in names if name == durability.POWER_LOSS and is_at_restart]
+        commands = {role: argv for role, argv in commands.items() if role in failure.roles}
+    elif results.has_failed:
+        return
+    if names:
+        revision = revision_for_durability(programs)
+        subjects = [
+            durability.Subject(role, revision, starts[role], argv, asked.limits, asked.tcp)
+            for role, argv in commands.items()
+        ]
+        results.outcomes = role_durability.play_durability(
+            subjects, names, root, asked.seed or 0, is_strict=asked.require_durability
+        )
+    if results.failed is not None:
+        results.outcomes = [it for it in results.outcomes if it.problem and it.problem.fault]
+        return
+    for outcome in results.outcomes:
+        name = outcome.name if len(commands) == 1 else f"{outcome.name}-of-the-{outcome.role}"
+        if outcome.untested and asked.require_durability:
+            results.undecided[name] = outcome.untested
+        elif not outcome.untested and not outcome.has_failed:
+            results.passed.append(name)
+
+
+def revision_for_durability(programs: Programs) -> int:
+    """Return the revision of the programs. No earlier run may have asked for it."""
+    try:
+        return programs.handshake()
+    except RevisionError as error:
+        raise CommandError(str(error)) from None
+    except ProgramError as error:
+        raise program_error(error, durability.NAMES[0]) from None
+    finally:
+        programs.close()
+
+
+def coverage_lines(asked: RoleOptions, results: Results, programs: Programs) -> Iterator[str]:
+    """Yield what a test without a failure has covered."""
+    if results.has_failed or not (results.passed or results.outcomes):
+        return
+    if results.steps:
+        names = [name for name in results.passed if not name.startswith(durability.NAMES)]
+        random = sum(bool(default_runs.SEEDED.fullmatch(name)) for name in names)
+        kinds = {"scripted run": len(names) - random, "random run": random}
+        faults = {**results.faults, "delayed answer": programs.flushes}
+        runs, had = (
+            role_durability.listed([counted(count, noun) for noun, count in it.items() if count])
+            for it in (kinds, faults)
+        )
+        yield f"covered: {runs} of a cluster" + (f", with {had} at the tested nodes" if had else "")
+    for role, argv in asked.commands().items():
+        if role in WORKLOADS:
+            why = "those runs were not selected" if argv else "the reference has no process to kill"
+            yield from role_durability.coverage_lines(role, results.outcomes, why)
+
+
+def transcript_of(results: Results, programs: Programs) -> Sequence[Line]:
+    """Return the lines of the run that has failed, or else those of the last run of a cluster."""
+    if results.failed is not None:
+        return results.failed[1].transcript
+    if results.lost_data is not None and results.lost_data.problem is not None:
+        return results.lost_data.problem.transcript
+    return programs.lines
 
 
 def closing_remarks(results: Results, programs: Programs, lingering: list[str]) -> Iterator[str]:
@@ -238,10 +366,11 @@ def selected_plays(asked: RoleOptions, roles: Sequence[str]) -> dict[str, Play]:
         }
     else:
         plays = default_runs.plays_named(roles, available_names(asked, roles))
+    names = [*plays, *asked.durability_names()]
     for pattern in asked.only:
-        if not any(name_matches(name, (pattern,)) for name in plays):
+        if not any(name_matches(name, (pattern,)) for name in names):
             listing = None if asked.files else f"malachi-model conform list --role {roles[0]}"
-            hint = unknown("run", pattern, plays, listing)
+            hint = unknown("run", pattern, names, listing)
             raise CommandError(f"--only {pattern} selects nothing, since {hint}", Exit.NOTHING)
     return {name: play for name, play in plays.items() if name_matches(name, asked.only)}
 
@@ -261,6 +390,7 @@ def available_names(asked: RoleOptions, roles: Sequence[str]) -> list[str]:
 def list_runs(role: str) -> None:
     """Print the names that `--only` takes for a role, and mark those of the default test."""
     default = dict.fromkeys(default_runs.default_names([role]))
+    default |= dict.fromkeys(durability.NAMES if role in WORKLOADS else ())
     names = default | dict.fromkeys(default_runs.races_for([role]))
     width = max(map(len, names))
     for name in names:
@@ -355,6 +485,7 @@ def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) 
                 continue
             results.passed.append(name)
             results.steps += trial.cast.steps
+            results.faults += trial.cast.faults
             if trial.remark:
                 results.remarks.append(f"{name}: {trial.remark}")
     return results
@@ -372,14 +503,17 @@ def report_lines(asked: RoleOptions, results: Results) -> Iterator[str]:
     yield from (f"UNDECIDED {name}: {why}" for name, why in results.undecided.items())
     if results.bad_exit is not None:
         yield from bad_exit_lines(results.bad_exit)
-    if results.failed is None:
-        return
-    name, failure = results.failed
-    if results.error is None:
-        yield f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"
-        yield from failure.lines()
-        yield from log_lines(failure)
-    yield f"again: {prepare_replay(asked, name, failure)}"
+    if results.failed is not None:
+        name, failure = results.failed
+        if results.error is None:
+            yield f"FAILED {name}, in {counted(len(failure.run.script), 'step')}"
+            yield from failure.lines()
+            yield from log_lines(failure)
+        yield f"again: {prepare_replay(asked, name, failure)}"
+    seed = () if asked.seed is None else ("--seed", str(asked.seed))
+    for outcome in results.outcomes:
+        again = asked.command("--only", outcome.name, *seed)
+        yield from role_durability.outcome_lines(outcome, asked.save, again)
 
 
 def bad_exit_lines(error: ProgramError) -> Iterator[str]:
@@ -399,8 +533,10 @@ def verdict_line(roles: Sequence[str], results: Results, selected: int) -> str:
     """Return the last line of the report."""
     if results.failed is not None:
         roles = results.failed[1].roles
+    elif results.lost_data is not None:
+        roles = [results.lost_data.role]
     who, is_one = " and ".join(f"the {role}" for role in roles), len(roles) == 1
-    if results.failed is not None:
+    if results.failed is not None or results.lost_data is not None:
         fails = "fails" if is_one else "fail together, and none alone"
         return f"{who} {fails}, after {len(results.passed)} of {selected} runs had passed"
     if results.bad_exit is not None:
@@ -410,9 +546,11 @@ def verdict_line(roles: Sequence[str], results: Results, selected: int) -> str:
         share = f"{len(results.undecided)} of {counted(selected, 'run')}"
         return f"{who} {'is' if is_one else 'are'} undecided in {share}"
     runs, steps = counted(len(results.passed), "run"), counted(results.steps.total(), "step")
-    if is_one:
-        return f"{who} passes {runs}, in which it took {steps}"
-    return f"{who} pass {runs}, in which they took {steps}"
+    passes = f"{who} {'passes' if is_one else 'pass'} {runs}"
+    if results.steps:
+        passes += f", in which {'it' if is_one else 'they'} took {steps}"
+    warnings = sum(outcome.problem is not None for outcome in results.outcomes)
+    return f"{passes}, with {counted(warnings, 'warning')}" if warnings else passes
 
 
 def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
@@ -471,6 +609,14 @@ def junit_report(role: str, results: Results) -> str:
         text = "\n".join(map(printable, [*failure.lines(), *log_lines(failure)]))
         result = ci_formats.junit_failure(printable(failure.title), "fail", text)
         cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
+    for outcome in results.outcomes:
+        if outcome.has_failed and outcome.problem is not None:
+            text = "\n".join(map(printable, outcome.problem.lines()))
+            result = ci_formats.junit_failure(printable(outcome.problem.title), "fail", text)
+            cases.append(ci_formats.junit_case(outcome.name, role, result, seconds=None))
+        elif outcome.untested and outcome.untested not in results.undecided.values():
+            skipped = Skipped(printable(outcome.untested))
+            cases.append(ci_formats.junit_case(outcome.name, role, skipped, seconds=None))
     if results.bad_exit is not None:
         text = "\n".join(map(printable, bad_exit_lines(results.bad_exit)))
         result = ci_formats.junit_failure(printable(str(results.bad_exit)), "fail", text)
@@ -507,6 +653,7 @@ def serve_as(role: str, wrong: str | None, revision: int | None) -> None:
         if roles is None:
             raise CommandError(f"revision {revision} has no defect {wrong}: leave --revision out")
     try:
-        serve_role(RoleServer(role, roles, revision), sys.stdin.buffer, sys.stdout.buffer)
+        server = RoleServer(role, roles, revision, syncs=role in WORKLOADS)
+        serve_role(server, sys.stdin.buffer, sys.stdout.buffer)
     except MalformedError as error:
         raise CommandError(f"standard input, {error}") from None

@@ -5,13 +5,14 @@
 // Each TGT-n is a rule in spec/target/. The lines are described in docs/reference/roles.md.
 // The file has four parts: values, the disk, the rules, and the lines.
 //
-// A store for production also needs a network, an append-only file for the records of a copy,
-// and checksums. This one rewrites a copy at each change, and learns of damage from an event.
+// A store for production also needs a network, and an append-only file for the records of a copy.
+// This one rewrites a copy at each change, and verifies its checksums only when it starts.
 
 "use strict";
 
 const crypto = require("node:crypto");
 const fs = require("node:fs");
+const net = require("node:net");
 const path = require("node:path");
 const { isDeepStrictEqual: same } = require("node:util");
 
@@ -111,25 +112,50 @@ function extended(copy, span) {
 
 // ---- The disk ----
 
-/** The durable fields: `disk.json`, `expired.json`, and a file for each copy. */
+/**
+ * The durable fields: `disk.json`, `expired.json`, and a file for each copy.
+ *
+ * Each line of a file is a checksum and a value. Files are only ever replaced as a whole, so no
+ * crash can tear one, and a line that is wrong or missing always means damage.
+ */
 class Folder {
   constructor(root) {
     this.root = root;
+    sync(root); // A process that was killed may have left a rename that is not synced yet.
+    if (this.load()) this.deleteExpiredCopies(); // A crash may have interrupted that.
+    else this.erase();
+  }
+
+  /** Read all files. Return false if the disk has no id, or has lost more than single copies. */
+  load() {
+    this.forget();
+    // Any other file is left over from a write that a crash interrupted.
+    for (const name of fs.readdirSync(this.root).filter((name) => name.endsWith(".json"))) {
+      const [first, second] = this.read(name);
+      if (first === undefined) return false;
+      if (name === "disk.json") this.disk = first;
+      else if (name === "expired.json") this.expired = new Map(first);
+      // [TGT-14] The first line of a copy is the tombstone that replaces it if it is damaged.
+      else this.copies.set(keyOf(first.id), second ?? first);
+    }
+    return this.disk !== null;
+  }
+
+  forget() {
     this.disk = null;
     this.copies = new Map();
     this.expired = new Map();
-    // Any other file is left over from a write that a crash interrupted.
-    for (const name of fs.readdirSync(root)) {
-      if (name === "disk.json") {
-        this.disk = this.read(name);
-      } else if (name === "expired.json") {
-        this.expired = new Map(this.read(name));
-      } else if (name.endsWith(".copy.json")) {
-        const copy = this.read(name);
-        this.copies.set(keyOf(copy.id), copy);
-      }
-    }
-    this.deleteExpiredCopies(); // A crash may have interrupted that.
+  }
+
+  /** [TGT-1] Become an empty disk. The id goes first, so that a crash cannot leave it behind. */
+  erase() {
+    this.forget();
+    const names = fs.readdirSync(this.root);
+    if (names.length === 0) return;
+    fs.rmSync(path.join(this.root, "disk.json"), { force: true });
+    sync(this.root);
+    for (const name of names) fs.rmSync(path.join(this.root, name), { force: true });
+    sync(this.root);
   }
 
   saveDisk(disk) {
@@ -140,7 +166,8 @@ class Folder {
   saveCopy(copy) {
     const key = keyOf(copy.id);
     if (same(copy, this.copies.get(key))) return;
-    this.write(fileOf(key), copy);
+    const tombstone = { ...emptyCopy(copy.id, copy.span.start, "damaged"), move: copy.move };
+    this.write(fileOf(key), tombstone, copy);
     this.copies.set(key, copy);
   }
 
@@ -163,23 +190,36 @@ class Folder {
     }
   }
 
+  /** The value in each line of a file, or undefined where the checksum is wrong. */
   read(name) {
-    return decode(fs.readFileSync(path.join(this.root, name), "utf8"));
+    const lines = fs.readFileSync(path.join(this.root, name), "utf8").split("\n");
+    return lines.map((line) => {
+      const text = line.slice(line.indexOf(" ") + 1);
+      return line === withChecksum(text) ? decode(text) : undefined;
+    });
   }
 
   /** Replace a file, all or nothing. Once this returns, a loss of power keeps the new content. */
-  write(name, value) {
+  write(name, ...values) {
     const draft = path.join(this.root, "draft");
-    fs.writeFileSync(draft, encode(value));
+    fs.writeFileSync(draft, values.map((value) => withChecksum(encode(value))).join("\n"));
     sync(draft);
     fs.renameSync(draft, path.join(this.root, name));
     sync(this.root);
   }
 }
 
+function hashOf(text) {
+  return crypto.createHash("sha256").update(text).digest("hex");
+}
+
+function withChecksum(text) {
+  return `${hashOf(text).slice(0, 16)} ${text}`;
+}
+
 /** A copy's file. A topic's name may be too long for one, or differ from another only in case. */
 function fileOf(key) {
-  return `${crypto.createHash("sha256").update(key).digest("hex")}.copy.json`;
+  return `${hashOf(key)}.copy.json`;
 }
 
 function sync(file) {
@@ -572,9 +612,18 @@ async function* linesOf(stream) {
   }
 }
 
+/** The streams to the harness: a connection if it was started with --tcp, or else the pipes. */
+function connect() {
+  const { MALACHI_CONFORM_HOST: host, MALACHI_CONFORM_PORT: port } = process.env;
+  if (port === undefined) return [process.stdin, process.stdout];
+  const socket = net.connect({ host, port: Number(port), noDelay: true });
+  return [socket, socket];
+}
+
 async function main() {
+  const [input, output] = connect();
   let store = null;
-  for await (const line of linesOf(process.stdin)) {
+  for await (const line of linesOf(input)) {
     const { src, dest, body } = decode(line);
     let sends = [];
     if (body.type === "Init") {
@@ -584,7 +633,8 @@ async function main() {
     }
     // The first answer tells the harness the revision. It then sends an `Init` of that revision.
     const done = { type: "Done", in_reply_to: body.msg_id, sends, revision: REVISION };
-    process.stdout.write(`${encode({ src: dest, dest: "harness", body: done })}\n`);
+    if (body.type === "Init") done.token = process.env.MALACHI_CONFORM_TOKEN;
+    output.write(`${encode({ src: dest, dest: "harness", body: done })}\n`);
   }
 }
 

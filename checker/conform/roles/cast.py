@@ -12,7 +12,7 @@ from malachi_model.checker.conform.roles.programs import Programs, role_of
 from malachi_model.checker.conform.roles.shadows import StoreShadow
 from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
 from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, first_nodes
-from malachi_model.reference.target.events import Start
+from malachi_model.reference.target.events import Damage, Start
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.store import BLANK, Store, blank
 from malachi_model.reference.target.values import Address
@@ -35,6 +35,8 @@ class Cast:
         """Whether a crash ends the node's process. If not, `Init` alone makes it forget."""
         self.steps: Counter[str] = Counter()
         """How many steps each role's nodes have taken since the cluster was formed."""
+        self.faults: Counter[str] = Counter()
+        """How many faults of each kind the programs' nodes have had."""
         self.acting = ""
         """The role of the node that got the last event."""
         self.first: dict[Address, Node] = {}
@@ -75,9 +77,12 @@ class Cast:
         self.steps[self.acting] += 1
         if isinstance(event, Start):
             is_blank = isinstance(node, Store) and node.disk.id == BLANK
+            self.faults["lost disk" if is_blank else "restart"] += 1
             # A kill shows what was not written. With an empty folder, it would only cost a start.
             is_killed = self.kills and not is_blank
             self.programs.boot(name, self.first[name], is_blank=is_blank, is_killed=is_killed)
+        elif isinstance(event, Damage):
+            self.faults["Damage event"] += 1
         return self.monitors[name].step(node, event)
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.roles.cached_codecs import CODECS_OF
 from malachi_model.checker.model.calls import json_schemas as schemas
@@ -23,6 +23,8 @@ HARNESS = "harness"
 DONE = "Done"
 REVISION = "revision"
 """The field of an `Init` and of its answer. A line without it is of revision 1."""
+PENDING = "pending"
+"""The field of an answer whose program holds messages back until a `Flush`."""
 RECEIVED: Mapping[str, Any] = {
     "store": m.ToStore,
     "vnode": m.ToVnode,
@@ -56,11 +58,28 @@ class Init:
     """What a vnode has when the cluster is formed."""
 
 
-def event_line(name: Address, event: Event | Init, msg_id: int, revision: int = LATEST) -> Line:
+@dataclass(frozen=True, slots=True)
+class Flush:
+    """The node has said that answers are pending. It finishes its writes, and sends them all."""
+
+
+Input = Event | Init | Flush
+
+
+class Answer(NamedTuple):
+    """What a program has answered to one line."""
+
+    sends: m.Sends
+    is_pending: bool = False
+
+
+def event_line(name: Address, event: Input, msg_id: int, revision: int = LATEST) -> Line:
     """Return the line that tells a node of an event."""
     if isinstance(event, Delivery):
         source = event.sender
         body = {**body_of(event.message, revision), "now": _integer(event.now)}
+    elif isinstance(event, Flush):
+        source, body = HARNESS, {TAG: Flush.__name__}
     else:
         source, body = HARNESS, {TAG: type(event).__name__, **body_of(event, revision)}
     if isinstance(event, Init) and revision != FIRST:
@@ -120,8 +139,8 @@ def init_answer(name: Address, in_reply_to: Term, revision: int) -> Line:
     return line
 
 
-def read_answer(line: Line, name: Address, msg_id: int, revision: int = LATEST) -> m.Sends:
-    """Return the messages in a node's answer to the event `msg_id`. Raises MalformedError."""
+def read_answer(line: Line, name: Address, msg_id: int, revision: int = LATEST) -> Answer:
+    """Return a node's answer to the event `msg_id`. Raises MalformedError."""
     _demand(line, "src", name, "the answer")
     _demand(line, "dest", HARNESS, "the answer")
     body = terms.fields(terms.field(line, "body", "the answer"), "body")
@@ -130,7 +149,11 @@ def read_answer(line: Line, name: Address, msg_id: int, revision: int = LATEST) 
     sends = terms.field(body, "sends", "body")
     if not isinstance(sends, list):
         raise terms.wrong_value("body.sends", "a list", sends)
-    return tuple(_read_send(each, name, f"sends[{at}]", revision) for at, each in enumerate(sends))
+    is_pending = body.get(PENDING, False)
+    if not isinstance(is_pending, bool):
+        raise terms.wrong_value(f"body.{PENDING}", "true or false", is_pending)
+    read = (_read_send(each, name, f"sends[{at}]", revision) for at, each in enumerate(sends))
+    return Answer(tuple(read), is_pending)
 
 
 def _read_send(term: Term, name: Address, path: str, revision: int) -> m.Send:
@@ -152,7 +175,7 @@ def _demand(given: Line, key: str, wanted: str | int, path: str) -> None:
 def role_schema() -> Schema:
     """Return the JSON Schema of the lines that a role's program reads and writes."""
     codecs = Codecs()
-    for kind in (m.Message, Init, *LOCAL_EVENTS):
+    for kind in (m.Message, Init, Flush, *LOCAL_EVENTS):
         codecs.of(kind)
     for name, description in DESCRIPTIONS.items():
         codecs.book[name] = {**codecs.book[name], "description": description}
@@ -175,7 +198,7 @@ def role_schema() -> Schema:
     lines = {
         "Input": envelope(
             body(Init, {"msg_id": integer}, revision=revision),
-            *(body(kind, {"msg_id": integer}) for kind in LOCAL_EVENTS),
+            *(body(kind, {"msg_id": integer}) for kind in (*LOCAL_EVENTS, Flush)),
             *(body(kind, {"msg_id": integer, "now": integer}) for kind in messages),
         ),
         "Sent": envelope(*(body(it, {}, **dict.fromkeys(NUMBERING, integer)) for it in messages)),
@@ -184,6 +207,8 @@ def role_schema() -> Schema:
                 {TAG: {"const": DONE}, "in_reply_to": integer, "sends": sends},
                 msg_id=integer,
                 revision=revision,
+                pending={"type": "boolean", "default": False},
+                token={"type": "string"},
             )
         ),
     }

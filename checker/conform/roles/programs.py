@@ -3,7 +3,7 @@
 import shutil
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -11,7 +11,15 @@ from typing import NamedTuple, Protocol
 from malachi_model.checker.conform.channel import ChannelError, Line, StrayOutputError
 from malachi_model.checker.conform.messages import Limits, Message
 from malachi_model.checker.conform.pipes_and_sockets import StartError, describe_exit_code
-from malachi_model.checker.conform.roles.envelopes import Init, event_line, read_answer, revision_in
+from malachi_model.checker.conform.roles.envelopes import (
+    Answer,
+    Flush,
+    Init,
+    Input,
+    event_line,
+    read_answer,
+    revision_in,
+)
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.nodes import Event, Node, first_nodes
@@ -78,7 +86,7 @@ def role_of(node: Node) -> str:
     return type(node).__name__.lower()
 
 
-def event_text(event: Event | Init) -> str:
+def event_text(event: Input) -> str:
     """Name an event in a few words."""
     match event:
         case Delivery(sender, message):
@@ -123,6 +131,10 @@ class Programs:
         """The lines of the current run."""
         self.revision: int | None = None
         """The revision in which they are spoken to, from the handshake on."""
+        self.answers = 0
+        """How many lines all processes have answered."""
+        self.flushes = 0
+        """How often a node was asked to finish its pending answers."""
         self._starts = starts
         self._root = root
         self._workers: list[Worker] = []
@@ -148,7 +160,7 @@ class Programs:
         folder = self._root / "handshake"
         _empty(folder)
         try:
-            self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
+            answer = self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
         except ProgramError as error:
             if self.revision is not None or error.outcome != "error/exit":
                 raise
@@ -157,7 +169,9 @@ class Programs:
         revision = revision_in(self.lines[-1][1])
         if revision == FIRST:
             # Such a program may count on a `Start` after each `Init`.
-            self._exchange(worker, Start(0), FIRST)
+            answer = self._exchange(worker, Start(0), FIRST)
+        if answer.is_pending:
+            self._exchange(worker, Flush(), revision)
         return revision
 
     def _worker_for(self, name: Address, role: str) -> Worker:
@@ -187,34 +201,65 @@ class Programs:
         """Let a node begin with its folder alone. `first` is its state in a new cluster."""
         worker = self._worker_for(name, role_of(first))
         if is_killed:
-            worker.kill()
+            self.kill(name)
         if worker.process is None:
             self._start(worker, first.settings)
-        # A case may give a node any name, so that name is no part of a path.
-        folder = self._root / f"{worker.role}-{self._workers.index(worker) + 1}"
+        folder = self.folder_of(name, first)
         if is_blank:
             _empty(folder)
-        entries = first.entries if isinstance(first, Vnode) else Map()
-        self.step(name, Init(worker.role, str(folder), first.settings, entries))
+        self.step(name, _init(first, folder))
+
+    def folder_of(self, name: Address, first: Node) -> Path:
+        """Return the folder of a node."""
+        worker = self._worker_for(name, role_of(first))
+        # A case may give a node any name, so that name is no part of a path.
+        return self._root / f"{worker.role}-{self._workers.index(worker) + 1}"
+
+    def kill(self, name: Address) -> None:
+        """End the process of a node without a warning."""
+        self._nodes[name].kill()
+
+    def release_folder(self, name: Address, first: Node) -> None:
+        """Move a node's process to a spare folder, so that the node's own can be replaced.
+
+        A storage engine may write or delete files when it closes them, as SQLite does.
+        """
+        if self._worker_for(name, role_of(first)).process is None:
+            return
+        spare = self._root / f"spare-of-{name}"
+        spare.mkdir(exist_ok=True)
+        with suppress(ProgramError):  # The process is then gone, which releases the folder too.
+            self.step(name, _init(first, spare))
+            self.step(name, Start(0))
 
     def step(self, name: Address, event: Event | Init) -> Sends:
-        """Tell a node of an event, and return what it sends, each message once."""
-        assert self.revision is not None
-        sends = self._exchange(self._nodes[name], event, self.revision)
+        """Tell a node of an event, and return what it sends, each message once.
+
+        Pending answers are fetched at once, so that a run does not depend on the speed of a disk.
+        """
+        sends, is_pending = self.offer(name, event)
+        if is_pending:
+            sends += self.offer(name, Flush()).sends
         # The network repeats messages by itself. Doubling at each step would only flood it.
         return tuple(dict.fromkeys(sends)) if len(sends) > 1 else sends
 
-    def _exchange(self, worker: Worker, event: Event | Init, revision: int) -> Sends:
+    def offer(self, name: Address, event: Input) -> Answer:
+        """Send a node one line, and return its answer."""
+        assert self.revision is not None
+        return self._exchange(self._nodes[name], event, self.revision)
+
+    def _exchange(self, worker: Worker, event: Input, revision: int) -> Answer:
         assert worker.process is not None
         self._last_msg_id += 1
         line = event_line(worker.name, event, self._last_msg_id, revision)
         self.lines.append((">", line))
         try:
-            answer = worker.process.exchange(line)
-            self.lines.append(("<", answer))
-            sends = read_answer(answer, worker.name, self._last_msg_id, revision)
+            reply = worker.process.exchange(line)
+            self.answers += 1
+            self.lines.append(("<", reply))
+            answer = read_answer(reply, worker.name, self._last_msg_id, revision)
             if isinstance(event, Init):
-                revision_in(answer)
+                revision_in(reply)
         except StrayOutputError as error:
             said = f"{error}; standard output is for answers alone: write logs to standard error"
             raise _failure(worker, event, error.outcome, said) from None
@@ -223,10 +268,15 @@ class Programs:
         except MalformedError as error:
             said = f"gave a malformed answer: {error}"
             raise _failure(worker, event, "error/protocol", said) from None
-        if sends and isinstance(event, Init):
+        if answer.sends and isinstance(event, Init):
             said = "sent messages: send nothing before Start"
             raise _failure(worker, event, "error/protocol", said)
-        return sends
+        if isinstance(event, Flush):
+            self.flushes += 1
+            if answer.is_pending:
+                said = "still has answers pending: respond to Flush only when all are finished"
+                raise _failure(worker, event, "error/protocol", said)
+        return answer
 
     def logs(self) -> dict[Address, bytes]:
         """Return the end of the standard error of each node that has written any."""
@@ -256,7 +306,7 @@ class Programs:
             worker.kill()
 
 
-def _failure(worker: Worker, event: Event | Init, outcome: str, said: str) -> ProgramError:
+def _failure(worker: Worker, event: Input, outcome: str, said: str) -> ProgramError:
     """End a process that has given no valid answer, and return the error."""
     assert worker.process is not None
     worker.process.end_input()
@@ -264,6 +314,11 @@ def _failure(worker: Worker, event: Event | Init, outcome: str, said: str) -> Pr
     worker.kill()
     text = f"at {event_text(event)}, the {worker.role} {worker.name} {said}"
     return ProgramError(outcome, text, worker.log, worker.role)
+
+
+def _init(first: Node, folder: Path) -> Init:
+    entries = first.entries if isinstance(first, Vnode) else Map()
+    return Init(role_of(first), str(folder), first.settings, entries)
 
 
 def _empty(folder: Path) -> None:

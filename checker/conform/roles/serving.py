@@ -1,6 +1,8 @@
 """The reference as the program of a role. It keeps a node's durable fields in its folder."""
 
 import json
+import os
+import zlib
 from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, Any
@@ -32,15 +34,23 @@ from malachi_model.reference.target.values import Address
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, VnodeId
 
-STATE_FILE = "state.json"
+STATE_FILE = "state"
+"""It has a checksum of `CHECKSUM_BYTES`, and then the durable fields as JSON."""
+CHECKSUM_BYTES = 4
 CODECS = CachedCodecs(is_brief=True)
 
 
 class RoleServer:
     """One process of the reference. It is also a channel to itself, for a test without pipes."""
 
-    def __init__(self, role: str, roles: Roles | None = None, revision: int = LATEST) -> None:
-        """Without `roles`, it runs the reference of the revision that each `Init` names."""
+    def __init__(
+        self, role: str, roles: Roles | None = None, revision: int = LATEST, *, syncs: bool = False
+    ) -> None:
+        """Without `roles`, it runs the reference of the revision that each `Init` names.
+
+        Only a process of its own can be traced, so only that needs `syncs`.
+        """
+        self._syncs = syncs
         self.role = role
         self.revision = revision
         """The revision with which it answers an `Init`."""
@@ -80,18 +90,39 @@ class RoleServer:
         durable_fields = class_in(self._spoken, type(node)).DURABLE
         self._codecs = {field: CODECS.of(types[field]) for field in durable_fields}
         self._file = Path(init.folder) / STATE_FILE
-        if self._file.exists():
-            saved = json.loads(self._file.read_bytes())
+        if (saved := self._read()) is not None:
             durable = {key: codec.decode(saved[key], key) for key, codec in self._codecs.items()}
             node = replace(node, **durable)
         self._node = node
+
+    def _read(self) -> dict[str, Any] | None:
+        """Return the saved fields, or None if the node begins anew. Raises MalformedError."""
+        if not self._file.exists():
+            return None
+        content = self._file.read_bytes()
+        if content == _with_checksum(content[CHECKSUM_BYTES:]):
+            saved: dict[str, Any] = json.loads(content[CHECKSUM_BYTES:])
+            return saved
+        if self.role == "store":
+            return None  # It comes back as a new disk, and the cluster heals that.
+        raise MalformedError(f"{self._file} is damaged, so this {self.role} cannot start")
 
     def _save(self) -> None:
         """Write the durable fields, all or nothing."""
         saved = {key: codec.encode(getattr(self._node, key)) for key, codec in self._codecs.items()}
         draft = self._file.with_suffix(".new")
-        draft.write_bytes(to_json_bytes(saved))
+        draft.write_bytes(_with_checksum(to_json_bytes(saved)))
+        self._sync(draft)
         draft.replace(self._file)
+        self._sync(self._file.parent)
+
+    def _sync(self, path: Path) -> None:
+        if self._syncs:
+            descriptor = os.open(path, os.O_RDONLY)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
 
     def end_input(self) -> None:
         """Do nothing: there is no input to close."""
@@ -107,6 +138,10 @@ class RoleServer:
     def stderr_tail(self) -> bytes:
         """Return no bytes: it has no standard error of its own."""
         return b""
+
+
+def _with_checksum(data: bytes) -> bytes:
+    return zlib.crc32(data).to_bytes(CHECKSUM_BYTES, "big") + data
 
 
 def _first_state(name: Address, init: Init) -> Node:

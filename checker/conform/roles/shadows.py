@@ -131,6 +131,16 @@ class Shadow(ABC, Generic[State]):
                 self.sent.update(answers)
         return after, tuple(each for each in sends if each.to != PROBE)
 
+    def check(self, node: State, event: Event, sends: m.Sends) -> tuple[State, list[str]]:
+        """Return the shadow after an event, and what is wrong with the messages of that step."""
+        try:
+            after, due = self.follow(node, event, sends)
+        except ClauseError as error:
+            return node, [f"{error} ({error.clauses})"]
+        details = self._faults(after, due, sends)
+        self.sent.update(sends)
+        return after, details
+
     def _faults(self, node: State, due: m.Sends, sends: m.Sends) -> list[str]:
         """Return the lines that show what is wrong with an answer, or none."""
         if sends == due:

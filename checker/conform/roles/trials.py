@@ -194,8 +194,11 @@ def revision_of(programs: Programs) -> int:
 
 
 def _for_programs(layout: Layout, programs: Programs) -> Layout:
-    """Return a cluster without what the revision of the programs lacks."""
-    revision = revision_of(programs)
+    return for_revision(layout, revision_of(programs))
+
+
+def for_revision(layout: Layout, revision: int) -> Layout:
+    """Return a cluster without what a revision lacks."""
     if revision == LATEST:
         return layout
     codec = WIRE_OF[revision].of(Settings)

@@ -1,0 +1,116 @@
+"""Does the test of a store fail each store that loses data, and pass each correct one?
+
+    python -m bench.storage_variants [--times N] [--whole] [VARIANT...]
+    python -m bench.storage_variants --cost RELEASE
+
+The stores are in tests/data/storage. Some of them have threads, so each is tested several times. A
+verdict is right only if a failure also names the file operation at fault. Without `--whole`, only
+the runs of durability are played.
+
+`--cost` compares the CPU time of the default test of `store.js` with that in a checkout of an
+earlier release. The exit code is 1 if a verdict is wrong, or if the test takes over twice as long.
+"""
+
+import argparse
+import os
+import resource
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from bench.checkouts import COMMAND, ROOT
+from malachi_model.checker.conform.roles.durability.runs import NAMES
+from malachi_model.checker.support.exits import Exit
+
+STORES = ROOT / "tests/data/storage"
+STORE_JS = Path("checker/conform/adapters/store.js")
+TEST = (*COMMAND, "conform", "run", "--role", "store", "--turn-ms", "60000", "--no-shrink")
+MOST_COST = 2
+
+
+class Variant(NamedTuple):
+    """A store, and whether it keeps its promises."""
+
+    argv: tuple[str, ...]
+    is_correct: bool
+
+
+def with_log(bug: str, *, is_correct: bool = False) -> Variant:
+    """Return the store with a write-ahead log and an I/O thread."""
+    settings = (f"STORE_JS={ROOT / STORE_JS}", f"BUG={bug}")
+    return Variant(("env", *settings, "node", str(STORES / "walstore.js")), is_correct)
+
+
+def with_sqlite(journal_mode: str, synchronous: str) -> Variant:
+    """Return the store on SQLite."""
+    argv = (sys.executable, str(STORES / "sqlite_store.py"), journal_mode, synchronous)
+    return Variant(argv, is_correct=synchronous != "OFF")
+
+
+BUGS = (
+    *("ack-before-write", "no-fsync", "torn-tail-panics", "torn-tail-kept", "rot-truncates"),
+    *("no-checksum", "length-unchecked", "fence-in-memory"),
+)
+VARIANTS = {
+    "none": with_log("", is_correct=True),
+    "group-commit": with_log("group-commit", is_correct=True),
+    **{bug: with_log(bug) for bug in BUGS},
+    "answers-before-it-writes": Variant(
+        ("env", f"STORE_JS={ROOT / STORE_JS}", "node", str(STORES / "late_store.js")),
+        is_correct=False,
+    ),
+    **{
+        f"sqlite-{mode}-{synchronous}".lower(): with_sqlite(mode, synchronous)
+        for mode in ("WAL", "DELETE")
+        for synchronous in ("FULL", "OFF")
+    },
+}
+
+
+def verdict_of(variant: Variant, *, is_whole: bool) -> tuple[bool, str]:
+    """Test a store once. Return whether the verdict is right, and the line that says most."""
+    only = [] if is_whole else [f"--only={name}" for name in NAMES]
+    command = [*TEST, *only, "--", *variant.argv]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False)
+    wanted = "durability: " if variant.is_correct else "At fault: "
+    said = [line for line in ended.stdout.splitlines() if line.startswith(wanted)]
+    code = Exit.OK if variant.is_correct else Exit.BROKEN
+    is_right = ended.returncode == code and bool(said) and "NOT TESTED" not in ended.stdout
+    return is_right, said[0] if is_right else ended.stdout + ended.stderr
+
+
+def cpu_seconds(checkout: Path) -> float:
+    """Return the CPU time of the default test of a checkout's store, with all its processes."""
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    variables = os.environ | {"PYTHONPATH": str(checkout / "src")}
+    subprocess.run([*TEST, "--", "node", str(checkout / STORE_JS)], env=variables, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def main() -> int:
+    """Print a row for each variant, or the two times."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("variants", nargs="*", metavar="VARIANT")
+    parser.add_argument("--times", type=int, default=5)
+    parser.add_argument("--whole", action="store_true")
+    parser.add_argument("--cost", type=Path, metavar="RELEASE")
+    asked = parser.parse_args()
+    if unknown := set(asked.variants) - VARIANTS.keys():
+        parser.error(f"there is no variant {min(unknown)}: choose from {', '.join(VARIANTS)}")
+    if asked.cost is not None:
+        old, new = cpu_seconds(asked.cost.resolve()), cpu_seconds(ROOT)
+        print(f"CPU seconds: {old:.1f} in the release, {new:.1f} now, ratio {new / old:.2f}")
+        return int(new > MOST_COST * old)
+    wrong = 0
+    for name in asked.variants or VARIANTS:
+        verdicts = [verdict_of(VARIANTS[name], is_whole=asked.whole) for _ in range(asked.times)]
+        right = sum(is_right for is_right, _ in verdicts)
+        wrong += asked.times - right
+        print(f"{name:<26} {right} of {asked.times} right  {min(verdicts)[1]}", flush=True)
+    return int(wrong > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

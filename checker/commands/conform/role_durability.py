@@ -1,0 +1,109 @@
+"""Plays the runs of durability for `conform run --role`, and words their results."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from itertools import count
+from pathlib import Path
+
+from malachi_model.checker.conform.reports.terminal import last_lines
+from malachi_model.checker.conform.roles.durability.file_system import write_image
+from malachi_model.checker.conform.roles.durability.runs import (
+    DAMAGED_FILES,
+    KILLS,
+    NAMES,
+    POWER_LOSS,
+    DurabilityTest,
+    Outcome,
+    Subject,
+)
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import progress_line
+
+STRICT = "--require-durability"
+LOG_LINES = 10
+FAULTS = {
+    KILLS: ("kill directly after an answer", "kills directly after an answer"),
+    POWER_LOSS: ("power loss", "power losses"),
+    DAMAGED_FILES: ("damaged file", "damaged files"),
+}
+"""What each run tries, in singular and plural."""
+
+
+def play_durability(
+    subjects: Sequence[Subject], names: Sequence[str], root: Path, seed: int, *, is_strict: bool
+) -> list[Outcome]:
+    """Play some runs with each program, up to the first failure."""
+    outcomes: list[Outcome] = []
+    with progress_line() as show:
+        for subject in subjects:
+            folder = root / f"durability-of-{subject.role}"
+            with closing(DurabilityTest(subject, folder, seed, is_strict=is_strict)) as test:
+                for name in names:
+                    if show is not None:
+                        show(f"{name} of the {subject.role}")
+                    outcomes.append(test.play(name))
+                    if outcomes[-1].has_failed:
+                        return outcomes
+    return outcomes
+
+
+def outcome_lines(outcome: Outcome, save: Path | None, again: str) -> Iterator[str]:
+    """Yield the notes of a run, and its warning or failure."""
+    if not outcome.has_failed:
+        yield from (f"note on the {outcome.role}: {note}" for note in outcome.notes)
+    if (problem := outcome.problem) is None:
+        return
+    if problem.excuse:
+        why = f"{problem.excuse}; {STRICT} makes it a failure"
+        yield f"WARNING {outcome.name}: the {outcome.role} can lose data ({why})"
+    else:
+        yield f"FAILED {outcome.name}"
+    yield from problem.lines()
+    if problem.log and outcome.has_failed:
+        yield f"the {outcome.role} last wrote on standard error:"
+        yield from (f"  {line}" for line in last_lines(problem.log)[-LOG_LINES:])
+    if save is not None and problem.folder is not None:
+        yield f"the folder before the restart: {_save_folder(save, outcome)}"
+    yield f"again: {again}"
+
+
+def _save_folder(save: Path, outcome: Outcome) -> Path:
+    """Write the folder that has shown a problem, under a name that is still free."""
+    assert outcome.problem is not None
+    assert outcome.problem.folder is not None
+    stem = f"{outcome.role}-{outcome.name}"
+    paths = (save / (stem if number == 1 else f"{stem}-{number}") for number in count(1))
+    path = next(each for each in paths if not each.exists() and not each.is_symlink())
+    try:
+        save.mkdir(parents=True, exist_ok=True)
+        write_image(outcome.problem.folder, path)
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written: {error.strerror}") from None
+    return path
+
+
+def coverage_lines(role: str, outcomes: Sequence[Outcome], why_left_out: str) -> Iterator[str]:
+    """Yield which faults of its disk a role has survived, and which were not tried."""
+    own = {each.name: each for each in outcomes if each.role == role}
+    survived, lost = [], []
+    untested: dict[str, list[str]] = {}
+    for name, (one, many) in FAULTS.items():
+        outcome = own.get(name)
+        if outcome is not None and outcome.problem is not None:
+            lost.append(many)
+        elif outcome is None or outcome.untested:
+            untested.setdefault(outcome.untested if outcome else why_left_out, []).append(many)
+        else:
+            survived.append(f"{outcome.tried:,} {one if outcome.tried == 1 else many}")
+    parts = [f"survived {listed(survived)}"] if survived else []
+    parts += [f"has a warning for {listed(lost)}"] if lost else []
+    if parts:
+        yield f"durability: the {role} {', and '.join(parts)}"
+    for reason, faults in untested.items():
+        which = "" if len(faults) == len(NAMES) else f" against {listed(faults)}"
+        yield f"durability of the {role} was NOT TESTED{which}: {reason}"
+
+
+def listed(items: Sequence[str]) -> str:
+    """Join some phrases as a sentence would."""
+    return f"{', '.join(items[:-1])} and {items[-1]}" if len(items) > 1 else "".join(items)

@@ -1,0 +1,180 @@
+"""Checks a store whose files were damaged: it may lose any copy, but it has to admit the loss.
+
+Each answer about a copy is either right, or what a store without that copy would say. The second is
+allowed only if the store's final inventory has the copy as damaged, or has a new disk id. The
+inventory is taken again after the reads, because a store may notice damage only when it reads.
+
+After damage that looks like a torn write, a copy may also be shorter or missing in silence. It must
+still consist of whole batches that the store once had.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple, TypeVar
+
+from malachi_model.checker.conform.roles.durability.histories import History
+from malachi_model.checker.conform.roles.durability.recovery import (
+    FRESH_IDS,
+    Harm,
+    harm_of,
+    watched_segments,
+)
+from malachi_model.checker.conform.roles.durability.workloads import NOW, arrival
+from malachi_model.checker.conform.roles.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.shadows import PROBE
+from malachi_model.checker.model.network.nodes import crashed, roles_in
+from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.wording import offsets_text
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Start
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import RequestId, Seal, Segment, Span
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import SegmentId
+
+Reply = TypeVar("Reply")
+REQUEST = RequestId(PROBE, 1)
+
+
+class Reading(NamedTuple):
+    """What a store sends of one copy. It may send nothing."""
+
+    served: Span | None
+    tail: Span | None
+
+
+class DamagedStore:
+    """The questions to a store after its workload, and the answers of an undamaged one."""
+
+    def __init__(self, programs: Programs, history: History) -> None:
+        self._programs = programs
+        self._history = history
+        self._reference = roles_in(history.layout.revision).store
+        last = crashed(history.states[-1], history.layout.revision)
+        assert isinstance(last, Store)
+        self._right, _ = self._reference(last, Start(0))
+        self._inventory = self._expected(m.ListCopies(), m.Inventory)
+        self._segments = watched_segments(history.steps)
+        self._longest: dict[SegmentId, Span] = {}
+        """The most that the store has ever had of each copy."""
+        for state in history.states:
+            assert isinstance(state, Store)
+            self._longest.update(
+                (key, it.span) for key, it in state.copies.items() if it.span.records
+            )
+
+    def check(self, *, looks_torn: bool) -> tuple[Harm | None, bool]:
+        """Start the store twice. Return what is wrong, and whether it has lost data in silence."""
+        has_lost = False
+        for fresh_id, when in zip(FRESH_IDS, ("the restart", "a second restart"), strict=True):
+            try:
+                faults = list(self._faults(fresh_id))
+            except ProgramError as error:
+                return harm_of(error), has_lost
+            has_lost = has_lost or bool(faults)
+            if wrong := [text for text, is_rollback in faults if not (looks_torn and is_rollback)]:
+                text = f"after {when}, {self._history.name} presents wrong data as intact"
+                return Harm(text, wrong[:3]), has_lost
+        return None, has_lost
+
+    def _faults(self, fresh_id: int) -> Iterator[tuple[str, bool]]:
+        """Yield each wrong statement, with whether an earlier state of the copy explains it."""
+        history = self._history
+        self._programs.boot(history.name, history.first, is_blank=False, is_killed=False)
+        self._programs.step(history.name, Start(fresh_id))
+        first = self._ask(m.ListCopies(), m.Inventory)
+        readings = {segment.id: self._read(segment) for segment in self._segments}
+        last = self._ask(m.ListCopies(), m.Inventory) if readings else first
+        if first is None or last is None:
+            yield "it does not reply to ListCopies", False
+            return
+        own, right = self._right.disk, self._inventory
+        assert right is not None
+        is_new_disk = last.disk.broker == own.broker and last.disk.id in FRESH_IDS
+        if not is_new_disk and {first.disk, last.disk} != {own}:
+            yield f"its disk has the id {last.disk.id}, which is neither {own.id} nor fresh", False
+
+        def admits_loss(segment_id: SegmentId) -> bool:
+            return is_new_disk or _is_damaged(last.copies.get(segment_id))
+
+        for segment_id in sorted({*right.copies, *first.copies, *last.copies}):
+            wanted = right.copies.get(segment_id)
+            for report in dict.fromkeys(it.copies.get(segment_id) for it in (first, last)):
+                is_gone = report is None or _is_damaged(report)
+                if report != wanted and not (is_gone and admits_loss(segment_id)):
+                    said = f"it reports {_report_text(report)}, and had {_report_text(wanted)}"
+                    yield f"{segment_name(segment_id)}: {said}", self._once_had(segment_id, report)
+        for segment in self._segments:
+            report = last.copies.get(segment.id)
+            may_lack = admits_loss(segment.id) and (report is None or _is_damaged(report))
+            yield from self._reading_faults(segment, readings[segment.id], report, may_lack)
+        # The next restart has to show that these are still known to be damaged.
+        self._segments = [it for it in self._segments if _is_damaged(last.copies.get(it.id))]
+
+    def _reading_faults(
+        self, segment: Segment, reading: Reading, report: m.CopyReport | None, may_lack: bool
+    ) -> Iterator[tuple[str, bool]]:
+        name, (served, tail) = segment_name(segment.id), reading
+        longest = self._longest.get(segment.id, Span(segment.start))
+        if served is not None and served != longest.between(longest.start, served.end):
+            yield f"{name}: it serves altered records to a Read", False
+        wanted = self._expected(m.SendTail(segment, segment.start, PROBE), m.Tail)
+        if tail == (wanted and wanted.span) or (may_lack and (tail is None or not tail.records)):
+            return
+        if tail is not None and tail != longest.between(longest.start, tail.end):
+            yield f"{name}: it sends altered records or request ids in a Tail", False
+            return
+        end = segment.start if tail is None else tail.end
+        is_as_reported = end == (segment.start if report is None else report.end)
+        said = f"it sends {_tail_text(tail)}, and has to send {_tail_text(wanted and wanted.span)}"
+        yield f"{name}: {said}", is_as_reported
+
+    def _once_had(self, segment_id: SegmentId, report: m.CopyReport | None) -> bool:
+        """Whether a reported copy is empty, or ends after a batch of the real one."""
+        if report is None or report.size == 0:
+            return True
+        span = self._longest.get(segment_id)
+        if span is None or report.end not in {span.end, *map(span.offset_of, span.requests)}:
+            return False
+        return span.between(span.start, report.end).size == report.size
+
+    def _read(self, segment: Segment) -> Reading:
+        span = self._longest.get(segment.id, Span(segment.start))
+        sealed = replace(segment, seal=Seal(span.end, span.size, NOW))
+        served = self._ask(m.Read(REQUEST, sealed, segment.start, 1000), m.Served, segment.id)
+        tail = self._ask(m.SendTail(segment, segment.start, PROBE), m.Tail, segment.id)
+        return Reading(served and served.span, tail and tail.span)
+
+    def _ask(
+        self, question: m.Message, kind: type[Reply], about: SegmentId | None = None
+    ) -> Reply | None:
+        sends = self._programs.step(self._history.name, arrival(PROBE, question))
+        # A store may repeat its earlier messages, which are about other segments.
+        replies = [it for _, it in sends if _subject(it) == about and isinstance(it, kind)]
+        return replies[-1] if replies else None
+
+    def _expected(self, question: m.Message, kind: type[Reply]) -> Reply | None:
+        _, sends = self._reference(self._right, arrival(PROBE, question))
+        return next((it for _, it in sends if isinstance(it, kind)), None)
+
+
+def _subject(message: m.Message) -> SegmentId | None:
+    if isinstance(message, m.Tail):
+        return message.segment.id
+    return message.segment_id if isinstance(message, m.Served) else None
+
+
+def _is_damaged(report: m.CopyReport | None) -> bool:
+    return report is not None and report.status is m.Status.DAMAGED
+
+
+def _report_text(report: m.CopyReport | None) -> str:
+    if report is None:
+        return "no copy"
+    status = report.status.value
+    return f"a copy ({status}, end {report.end}, size {report.size}, move {report.move})"
+
+
+def _tail_text(span: Span | None) -> str:
+    if span is None:
+        return "no Tail, as for a copy that is gone"
+    return f"a Tail with {offsets_text(span.start, span.end)}"

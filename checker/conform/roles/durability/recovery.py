@@ -1,0 +1,183 @@
+"""Restarts a node on a folder, and checks that it has one of the states that a crash may leave.
+
+Each allowed state gets a shadow of its own. The node is asked for all that it keeps, and each
+answer rules out the shadows that would have answered otherwise. The node fails when none is left.
+
+A node can also recover the right state and leave its files broken, for example by keeping half of a
+record at the end of its log. So it then gets more to write, restarts again, and is asked again.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform.roles.durability import workloads
+from malachi_model.checker.conform.roles.durability.file_system import Image, write_image
+from malachi_model.checker.conform.roles.durability.histories import History, Moment
+from malachi_model.checker.conform.roles.durability.workloads import Step, arrival
+from malachi_model.checker.conform.roles.programs import ProgramError, Programs, event_text
+from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
+from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
+from malachi_model.checker.model.network.nodes import Event, Node, crashed
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Start, Tick
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import RequestId, Segment
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import RangeId, TopicName
+from malachi_model.spec.vocabulary import Sequence as Number
+
+FRESH_IDS = (51_966, 64_206)
+"""For the two restarts. Neither is a flipped bit away from an earlier id."""
+LATER = RangeId(TopicName("later"), Number(0))
+"""The range that gets its first data after the recovery."""
+LATEST_SEGMENTS = 2
+"""How many of a long workload's other segments are read back, beside those of the short one."""
+RETRIES = 3
+"""How many of a vnode's latest requests are repeated, to see that it remembers their results."""
+
+
+class Harm(NamedTuple):
+    """What went wrong after a restart."""
+
+    text: str
+    details: Sequence[str] = ()
+    has_exited: bool = False
+
+
+class WrongStateError(Exception):
+    """Raised when no allowed state explains an answer."""
+
+    def __init__(self, harm: Harm) -> None:
+        super().__init__(harm.text)
+        self.harm = harm
+
+
+class Candidate(NamedTuple):
+    """A state that explains all answers so far."""
+
+    shadow: Shadow[Any]
+    node: Node
+
+
+def install(programs: Programs, history: History, image: Image) -> None:
+    """Give a node another folder, at the path that it had. Its files may contain that path."""
+    programs.begin_run()
+    programs.release_folder(history.name, history.first)
+    programs.lines = []
+    write_image(image, programs.folder_of(history.name, history.first))
+
+
+def harm_of(error: ProgramError) -> Harm:
+    """Describe a program that has died, hung or written nonsense."""
+    return Harm(str(error), has_exited=error.outcome == "error/exit")
+
+
+def segments_in(steps: Sequence[Step]) -> list[Segment]:
+    """Return the segments that some steps describe, as active ones, the latest last."""
+    segments = {}
+    for step in steps:
+        for event in step:
+            if isinstance(segment := getattr(cause_of(event), "segment", None), Segment):
+                segments[segment.id] = segment
+    return [replace(segment, seal=None, moves=0) for segment in segments.values()]
+
+
+def watched_segments(steps: Sequence[Step]) -> list[Segment]:
+    """Return the segments whose records are read back. An inventory covers the others."""
+    segments = segments_in(steps)
+    of_long = [each for each in segments if each.id.range_id == workloads.BUSY]
+    return [each for each in segments if each not in of_long[:-LATEST_SEGMENTS]]
+
+
+class Recovery:
+    """The restarts of a node after one crash."""
+
+    def __init__(self, programs: Programs, history: History, moment: Moment) -> None:
+        self._programs = programs
+        self._history = history
+        self._steps = history.steps[: moment.step + 1]
+        self._candidates = [Candidate(self._new_shadow(moment), node) for node in moment.states]
+
+    def _new_shadow(self, moment: Moment) -> Shadow[Any]:
+        shadow = self._history.new_shadow(self._exchange)
+        if isinstance(shadow, VnodeShadow):
+            shadow.proposed_at.update(moment.proposals)
+        return shadow
+
+    def _exchange(self, event: Event) -> m.Sends:
+        return self._programs.step(self._history.name, event)
+
+    def check(self, *, goes_on: bool = True) -> Harm | None:
+        """Start the node on the folder that it has now, and return what is wrong, if anything."""
+        when = "after the restart"
+        try:
+            self._restart(FRESH_IDS[0])
+            if goes_on:
+                when = "after the restart, at its next writes"
+                writes = tuple(self._more_writes())
+                for event in writes:
+                    self._tell(event)
+                when = "after the restart, more writes and a second restart"
+                self._steps = [writes]  # Only these are read back. An inventory covers the rest.
+                self._restart(FRESH_IDS[1])
+        except WrongStateError as error:
+            harm = error.harm
+        except ProgramError as error:
+            harm = harm_of(error)
+        else:
+            return None
+        return harm._replace(text=f"{when}, {harm.text}")
+
+    def _restart(self, fresh_id: int) -> None:
+        history = self._history
+        self._programs.boot(history.name, history.first, is_blank=False, is_killed=False)
+        self._candidates = [
+            Candidate(shadow, crashed(node, history.layout.revision))
+            for shadow, node in self._candidates
+        ]
+        self._tell(Start(fresh_id))
+        for question in dict.fromkeys(self._questions()):
+            self._tell(question)
+
+    def _tell(self, event: Event) -> None:
+        sends, kept, faults = self._exchange(event), [], []
+        for shadow, node in self._candidates:
+            after, details = shadow.check(node, event, sends)
+            if details:
+                faults.append(details)
+            else:
+                kept.append(Candidate(shadow, after))
+        if not kept:
+            text = f"{self._history.name} gives a wrong answer to {event_text(event)}"
+            raise WrongStateError(Harm(text, faults[0]))
+        self._candidates = kept
+
+    def _questions(self) -> Iterator[Event]:
+        if isinstance(self._history.first, Store):
+            yield arrival(PROBE, m.ListCopies())
+            for segment in watched_segments(self._steps):
+                yield arrival(PROBE, m.SendTail(segment, segment.start, PROBE))
+            return
+        for shadow, node in self._candidates:
+            yield from (arrival(PROBE, question) for question in shadow.probes(node, Start(0)))
+        yield Tick(workloads.NOW)  # It shows the disks and the handovers.
+        events = (event for step in self._steps for event in step)
+        yield from [it for it in events if isinstance(cause_of(it), m.Operate | m.Forward)][
+            -RETRIES:
+        ]
+
+    def _more_writes(self) -> Iterator[Event]:
+        node = self._candidates[0].node
+        if not isinstance(node, Store):
+            yield arrival("f1", m.Operate(RequestId("r1", 1), CreateTopic(LATER.topic, 4), 0))
+            yield arrival("f1", m.OpenSegment(RequestId("r2", 1), LATER.topic, None, frozenset()))
+            return
+        # The copies of the interrupted step may have files of their own. Only healing extends a
+        # copy that a restart has fenced.
+        for segment in segments_in(self._steps[-1:]):
+            copy = node.copies.get(segment.id)
+            end = segment.start if copy is None else copy.span.end
+            yield workloads.healing(segment, workloads.batch_at(segment, end, records=1))
+        later = workloads.segment_of(LATER, 0, node.disk)
+        yield workloads.append(later, workloads.batch_at(later, later.start, records=1))

@@ -1,0 +1,211 @@
+"""Kills, power losses, damaged files and pending answers in `conform run --role`."""
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from bench.storage_variants import STORE_JS, VARIANTS, with_log
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
+from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
+from malachi_model.checker.support.exits import Exit
+from tests.support.roles import try_few_faults
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        not shutil.which("node") or why_no_tracing() is not None,
+        reason="node or strace is missing: apt-get install nodejs strace",
+    ),
+]
+ROOT = Path(__file__).parents[3]
+STORE = ("node", str(ROOT / STORE_JS))
+POWER, DAMAGE, KILLS = "power-loss", "damaged-files", "kill-after-answers"
+SERVE = (sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--role")
+
+
+@pytest.fixture
+def conform(capsys):
+    def tested(argv, *names, options=(), role="store"):
+        only = [f"--only={name}" for name in names]
+        command = ["conform", "run", "--role", role, "--turn-ms", "60000", *only, *options]
+        return run([*command, "--", *argv]), capsys.readouterr().out
+
+    return tested
+
+
+@pytest.fixture
+def few_faults(monkeypatch):
+    try_few_faults(monkeypatch)
+
+
+def edited_store(tmp_path, *edits):
+    text = (ROOT / STORE_JS).read_text("utf-8")
+    for old, new in edits:
+        assert old in text
+        text = text.replace(old, new)
+    (tmp_path / "store.js").write_text(text, "utf-8")
+    return "node", str(tmp_path / "store.js")
+
+
+@pytest.mark.usefixtures("few_faults")
+@pytest.mark.parametrize(
+    ("name", "only", "fault"),
+    [
+        ("no-fsync", POWER, "the creation of wal, because its directory was not synced"),
+        pytest.param("ack-before-write", POWER, "write of .* to wal", marks=pytest.mark.long),
+        ("answers-before-it-writes", POWER, "missing or late; the next one is the creation of"),
+        pytest.param("fence-in-memory", POWER, "missing or late", marks=pytest.mark.long),
+        pytest.param(
+            "torn-tail-panics", POWER, "the recovery from a torn write", marks=pytest.mark.long
+        ),
+        ("torn-tail-kept", POWER, "the recovery from a torn write"),
+        ("rot-truncates", DAMAGE, "the reading of wal"),
+        pytest.param("no-checksum", DAMAGE, "the reading of wal", marks=pytest.mark.long),
+        pytest.param("length-unchecked", DAMAGE, "the reading of wal", marks=pytest.mark.long),
+        pytest.param("sqlite-wal-off", POWER, "was not synced", marks=pytest.mark.long),
+    ],
+)
+def test_a_store_that_loses_data_fails_and_the_operation_is_named(name, only, fault, conform):
+    code, said = conform(VARIANTS[name].argv, only)
+
+    assert code == Exit.BROKEN
+    assert re.search(f"^At fault: .*{fault}", said, re.MULTILINE), said
+
+
+@pytest.mark.usefixtures("few_faults")
+def test_group_commit_passes_and_the_pass_says_what_it_covered(conform):
+    code, said = conform(VARIANTS["group-commit"].argv, "plain-requests", POWER, DAMAGE, KILLS)
+
+    assert code == Exit.OK, said
+    assert re.search(r"covered: 1 scripted run .* \d+ delayed answers", said)
+    assert re.search(r"survived \d+ kills .*, 45 power losses and 18 damaged files", said)
+    assert "it loses data unnoticed. That is allowed" in said
+
+
+@pytest.mark.usefixtures("few_faults")
+@pytest.mark.parametrize(
+    ("role", "argv"),
+    [
+        ("store", STORE),
+        pytest.param("store", VARIANTS["sqlite-wal-full"].argv, marks=pytest.mark.long),
+        ("vnode", (*SERVE, "vnode")),
+    ],
+    ids=["example", "sqlite", "vnode"],
+)
+def test_a_correct_program_survives_a_sample_of_faults(role, argv, conform):
+    # A vnode exits on each damaged file, and the reference is slow to start.
+    names = [POWER, DAMAGE] if role == "store" else [POWER]
+
+    code, said = conform(argv, *names, options=["--require-durability"], role=role)
+
+    assert code == Exit.OK, said
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", [name for name, each in VARIANTS.items() if each.is_correct])
+def test_a_correct_store_survives_all_faults(name, conform):
+    code, said = conform(VARIANTS[name].argv, POWER, DAMAGE, KILLS)
+
+    assert code == Exit.OK, said
+    assert ("deletion of db-journal" in said) == (name == "sqlite-delete-full")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("revision", ["1", "2", "3"])
+@pytest.mark.parametrize("role", WORKLOADS)
+def test_the_reference_survives_all_faults(role, revision, conform):
+    argv, strict = (*SERVE, role, "--revision", revision), ["--require-durability"]
+
+    assert conform(argv, POWER, DAMAGE, KILLS, options=strict, role=role)[0] == Exit.OK
+
+
+@pytest.mark.usefixtures("few_faults")
+def test_an_earlier_revision_gets_a_warning_unless_durability_is_required(conform):
+    argv = ("env", "REVISION=2", *with_log("no-fsync").argv)
+
+    code, said = conform(argv, POWER)
+
+    assert code == Exit.OK
+    assert "WARNING power-loss" in said
+    assert "At fault: the creation of wal" in said
+    assert conform(argv, POWER, options=["--require-durability"])[0] == Exit.BROKEN
+
+
+@pytest.mark.usefixtures("few_faults")
+@pytest.mark.parametrize("only", [POWER, KILLS])
+def test_answering_before_writing_fails_in_an_earlier_revision_too(only, conform):
+    argv = ("env", "REVISION=2", "FLUSH_MS=60000", *with_log("ack-before-write").argv)
+
+    assert conform(argv, only)[0] == Exit.BROKEN
+
+
+@pytest.mark.usefixtures("few_faults")
+def test_a_reply_that_overtakes_a_pending_write_fails(conform):
+    code, said = conform(with_log("group-commit,repeat-overtakes").argv, POWER)
+
+    assert code == Exit.BROKEN
+    assert "it sends: b1 -> f1: Stored" in said
+
+
+def test_a_program_has_to_finish_at_a_flush(conform, tmp_path):
+    argv = edited_store(tmp_path, ("sends, revision", "sends, pending: true, revision"))
+
+    assert conform(argv, "plain-requests")[0] == Exit.BROKEN
+
+
+def test_without_strace_the_report_says_so(conform, tmp_path, monkeypatch):
+    argv = (shutil.which("node"), STORE[1])
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    code, said = conform(argv, "plain-requests", POWER)
+
+    assert code == Exit.OK
+    assert "NOT TESTED against power losses: strace is not installed" in said
+    strict = ["--require-durability"]
+    assert conform(argv, "plain-requests", POWER, options=strict)[0] == Exit.UNDETERMINED
+
+
+def test_a_strace_that_may_not_trace_is_quoted(tmp_path, monkeypatch):
+    (tmp_path / "strace").write_text("#!/bin/sh\necho 'Operation not permitted' >&2; exit 1\n")
+    (tmp_path / "strace").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+
+    assert why_no_tracing() == "strace may not trace here (Operation not permitted)"
+
+
+def test_a_store_passes_over_tcp_without_a_test_of_power_losses(conform):
+    code, said = conform(STORE, "read-after-a-restart", POWER, options=["--tcp"])
+
+    assert code == Exit.OK
+    assert re.search("NOT TESTED against power losses: .* over TCP", said)
+
+
+def test_a_program_that_never_connects_is_not_tested(conform):
+    assert conform(["true"], "plain-requests", options=["--tcp"])[0] == Exit.USAGE
+
+
+def test_a_store_with_files_elsewhere_is_not_tested(conform, tmp_path):
+    elsewhere = f"fs.mkdirSync(`{tmp_path}/${{hashOf(body.folder)}}`, {{ recursive: true }})"
+    folder = f"({elsewhere}, `{tmp_path}/${{hashOf(body.folder)}}`)"
+    argv = edited_store(tmp_path, ("new Folder(body.folder)", f"new Folder({folder})"))
+
+    code, said = conform(argv, POWER)
+
+    assert code == Exit.UNDETERMINED
+    assert "it keeps data outside its folder" in said
+
+
+def test_the_guide_shows_the_report_of_a_missing_sync(conform, tmp_path):
+    guide = (ROOT / "docs/guides/make-a-store-durable.md").read_text("utf-8")
+    argv = edited_store(tmp_path, ("sync(draft);", ""))
+
+    code, said = conform(argv, POWER, options=["--save", str(tmp_path / "saved")])
+
+    assert code == Exit.BROKEN
+    assert re.search(r"```text\n(.*?)```", guide, re.DOTALL)[1] in said
+    assert (tmp_path / "saved/store-power-loss/disk.json").read_bytes() == b""
