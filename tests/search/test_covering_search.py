@@ -7,7 +7,12 @@ from typing import NamedTuple
 import pytest
 
 from malachi_model.checker.search.covering.search import Graph, Search, node_sets
-from malachi_model.checker.search.covering.system import EndlessError, Outlook, Signals, members
+from malachi_model.checker.search.covering.system import (
+    EndlessError,
+    GhostSummary,
+    Signals,
+    members,
+)
 from malachi_model.checker.search.covering.witnesses import witness
 
 NODES, STATES, WORDS, GHOSTS, NOTES = range(3), range(5), range(4), range(4), range(3)
@@ -23,13 +28,13 @@ class _ToyPhase(NamedTuple):
     seen: frozenset
     binding: frozenset
 
-    def is_seen(self, note):
+    def is_visible(self, note):
         return note in self.seen
 
     def is_binding(self, event):
         return event in self.binding
 
-    def essence(self, traits):
+    def relevant_traits(self, traits):
         return traits
 
 
@@ -74,16 +79,16 @@ class _Toy:
     def sends(self, inbox):
         return self.bits([self.relayed]) if inbox == self.bits(self.pair) else 0
 
-    def way_to(self, inbox, _wanted):
+    def run_that_sends(self, inbox, _wanted):
         return inbox, [RELAY]
 
     def after(self, ghost, note):
         return self.next_ghost[ghost, self.signals.values[note]]
 
-    def outlook(self, ghost):
+    def summary(self, ghost):
         seen = {OFFER, *(note for note in NOTES if self.next_ghost[ghost, note] != ghost)}
         phase = _ToyPhase(frozenset(seen), self.binding[ghost])
-        return Outlook(self.bits([self.offered[ghost]]), phase, ghost)
+        return GhostSummary(self.bits([self.offered[ghost]]), phase, ghost)
 
     def plain_steps(self, whole):
         """Return the state after each event that is possible, without any reduction."""

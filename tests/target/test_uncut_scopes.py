@@ -37,7 +37,7 @@ from malachi_model.checker.model.network.uncut.excerpts import (
     WriteOnly,
 )
 from malachi_model.checker.model.network.uncut.read_cache import ReadCache, StandIn
-from malachi_model.checker.model.network.uncut.rounds import Share
+from malachi_model.checker.model.network.uncut.rounds import CoordinatorSlice
 from malachi_model.checker.model.network.uncut.searching import Attempt, Method
 from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
 from malachi_model.checker.model.scopes.naming import scope_entries
@@ -332,7 +332,7 @@ def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
         return sent, made.system.free["c1"].ticked
 
     sent, ticks = sent_and_ticks()
-    monkeypatch.setattr(Share, "_masked_rounds", lambda _share, _reports: [])
+    monkeypatch.setattr(CoordinatorSlice, "_masked_rounds", lambda _slice, _reports: [])
     all_sent, all_ticks = sent_and_ticks()
 
     assert sent == all_sent
@@ -466,7 +466,7 @@ def test_a_judge_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
 
     def search_and_audit():
         for state in slim.search:
-            slim.judge.breach_in(state)
+            slim.checker.violation_in(state)
         slim.ghosts.audit()
 
     with pytest.raises(ReadsMoreError):

@@ -1,8 +1,43 @@
-"""The loop of the covering search.
+"""The main loop of the covering search: reachability with subsumption, over sets of node states.
 
-A state has a ghost, the messages sent so far, and a set of states for each node. It stands for
-every combination of these node states. It *covers* a state with the same ghost whose messages and
-sets are all within its own: it can do whatever that one can, so that one is dropped.
+A `State` of the search has three parts: a *ghost* (the value of the history variables), the
+messages sent so far, and a set of states for each node. It *contains* every real state that has
+this ghost, has sent no other messages, and has each node in some state of its set.
+
+A node's step is *quiet* if it changes no history variable and sends no new message, and any other
+step is a *move*. The search *saturates* each state, which adds the results of all quiet steps to
+the sets (see `node_sets`). It then follows each move to a new state. State A *covers* state B if
+both have the same ghost, and A has all of B's messages and node states. B is then dropped.
+
+For example, the stores b1 and b2 have each been sent Write and Query. A store silently becomes full
+on Write, and replies "full" to Query once it is. The search has four states:
+
+    state   b1              b2              replies sent
+    1       {empty, full}   {empty, full}   none
+    2       {full}          {empty, full}   b1's
+    3       {empty, full}   {full}          b2's
+    4       {full}          {full}          both
+
+State 1 alone stands for four real states. State 4 is reached from both 2 and 3, and the second
+arrival is dropped as covered. State 2 does not cover state 1, since it lacks b1's state "empty".
+
+Why no reachable state is missed: by induction, each state of a real run is contained in a visited
+state. That is true of the initial state. Now let a real state be contained in the visited state S,
+and let a node take a step. The step's event is possible in S too, because S has the same ghost and
+at least the same messages, and the network never removes a message. There are two cases:
+
+1. The step is quiet in S. Its result is then contained in S, because S is saturated.
+2. The step is part of a move of S. Its result is then contained in the state after that move. That
+   state is visited, or is covered by a visited state, which contains all that it contains.
+
+The argument needs pure step functions, and two promises of the system: a note that is said to be
+invisible never changes the ghost, and `Stateless.sends` leaves out no message. It also needs the
+search to run to its end, without the filter `along`.
+
+An *exact* search also invents nothing: some real run reaches each combination of the node states,
+and `witnesses` constructs that run. A *wide* search gives this up for speed. It lets quiet steps
+send messages that are not *binding* (see `Phase.is_binding`), and it joins similar states. Both
+only make states contain more, so the induction still holds, but a violation may be a false alarm.
 """
 
 from collections import defaultdict
@@ -13,7 +48,7 @@ from itertools import count
 from operator import eq, or_
 from typing import TYPE_CHECKING, NamedTuple
 
-from malachi_model.checker.search.covering.node_sets import Attention, NodeSets
+from malachi_model.checker.search.covering.node_sets import NodeSets, Visibility
 from malachi_model.checker.search.covering.system import Bits, Ghosts, Phase, System
 
 if TYPE_CHECKING:
@@ -21,12 +56,14 @@ if TYPE_CHECKING:
 
 
 class Move(NamedTuple):
-    """A step of one node that a judge sees, or that sends something new."""
+    """Steps of one node that change the history variables or send a new message."""
 
-    place: int
-    """The index of the node."""
+    node_index: int
+    """The index of the node in `Graph.nodes`."""
     label: Bits
+    """The messages that the move sends, and its note for the history variables, if it has one."""
     targets: Bits
+    """The states that the node can be in afterwards."""
 
 
 @dataclass(slots=True, eq=False)
@@ -36,12 +73,17 @@ class State:
     ghost: int
     sent: Bits
     sets: tuple[Bits, ...]
+    """The possible states of each node, in the order of `Graph.nodes`."""
     parent: "State | None" = None
     move: Move | None = None
     depth: int = 0
-    past: Bits = 1
-    """The ghosts on the way to it, and to the states that were joined with it."""
+    ghosts_on_path: Bits = 1
+    """The ghosts on the path to this state, and to the states that were joined with it.
+
+    They guide the exact search that looks for a real run to a state of a wide search.
+    """
     is_covered: bool = False
+    """Whether a state that was found later covers this one, which then need not be visited."""
 
     def path(self) -> list["State"]:
         """Return the states from the first to this one."""
@@ -52,81 +94,89 @@ class State:
 
 
 class Turn(NamedTuple):
-    """One node's part in settling a state."""
+    """Records one node's turn in `Graph.saturate`, so that `witnesses` can retrace it."""
 
     node: Hashable
     before: Bits
-    """Its states until then; none if it is stateless."""
+    """The node's states before its turn, or the empty set for a stateless node."""
     inbox: Bits
-    news: Bits
+    new_messages: Bits
 
 
-def node_sets(system: System, watch: Callable[[], None] = lambda: None) -> list[NodeSets]:
-    """Return the tables of a system's nodes, which any number of graphs can share."""
-    return [NodeSets(system, name, watch) for name in system.first_states]
+def node_sets(system: System, check_limits: Callable[[], None] = lambda: None) -> list[NodeSets]:
+    """Return a cache of steps for each node of a system. Any number of graphs can share them."""
+    return [NodeSets(system, name, check_limits) for name in system.first_states]
 
 
 class Graph:
-    """The states and moves of a system. A wide graph also has some that cannot happen."""
+    """Computes a system's states and moves. A wide graph also has some that cannot happen."""
 
     def __init__(
         self, system: System, nodes: Sequence[NodeSets], ghosts: Ghosts, *, is_wide: bool = False
     ) -> None:
         self.system, self.nodes, self.ghosts, self.is_wide = system, nodes, ghosts, is_wide
-        self._attentions: dict[Phase, Attention] = {}
-        self._contexts: dict[int, tuple[Bits, Attention]] = {}
+        self._visibilities: dict[Phase, Visibility] = {}
+        self._contexts: dict[int, tuple[Bits, Visibility]] = {}
 
-    def context(self, ghost: int) -> tuple[Bits, Attention]:
-        """Return the events that a ghost offers, and the signals that matter under it."""
+    def context(self, ghost: int) -> tuple[Bits, Visibility]:
+        """Return the requests and faults that a ghost enables, and which signals are visible."""
         if ghost not in self._contexts:
-            offers, phase, _ = self.ghosts.outlook(ghost)
-            attention = Attention(self.system, phase, is_wide=self.is_wide)
-            self._contexts[ghost] = offers, self._attentions.setdefault(phase, attention)
+            enabled, phase, _ = self.ghosts.summary(ghost)
+            visibility = Visibility(self.system, phase, is_wide=self.is_wide)
+            self._contexts[ghost] = enabled, self._visibilities.setdefault(phase, visibility)
         return self._contexts[ghost]
 
     def first(self) -> State:
-        """Return the first state, which is not settled yet."""
+        """Return the initial state, which is not saturated yet."""
+        # The initial ghost and each node's initial state have the number 0, whose set is 1.
         return State(0, self.system.first_events, (1,) * len(self.nodes))
 
     def moves(self, state: State) -> list[Move]:
-        """Return the moves of a settled state."""
-        offers, attention = self.context(state.ghost)
-        events, events_for = state.sent | offers, self.system.signals.events_for
+        """Return the moves of all nodes in a saturated state."""
+        enabled, visibility = self.context(state.ghost)
+        events, events_for = state.sent | enabled, self.system.signals.events_for
         return [
-            Move(place, label, targets)
-            for place, node in enumerate(self.nodes)
-            for label, targets in node.settle(
-                state.sets[place], events & events_for[node.name], state.sent, attention
+            Move(node_index, label, targets)
+            for node_index, node in enumerate(self.nodes)
+            for label, targets in node.saturate(
+                state.sets[node_index], events & events_for[node.name], state.sent, visibility
             ).moves
         ]
 
     def after(self, state: State, move: Move) -> State:
-        """Return the state right after a move, which is not settled yet."""
-        place, label, targets = move
+        """Return the state right after a move, which is not saturated yet."""
+        node_index, label, targets = move
         note = label & self.system.signals.notes
+        # A label has at most one note, so the highest bit is that note's number.
         ghost = self.ghosts.after(state.ghost, note.bit_length() - 1) if note else state.ghost
-        sets = (*state.sets[:place], targets, *state.sets[place + 1 :])
-        sent, past = state.sent | label & ~note, state.past | 1 << ghost
-        return State(ghost, sent, sets, state, move, state.depth + 1, past)
+        sets = (*state.sets[:node_index], targets, *state.sets[node_index + 1 :])
+        sent, ghosts_on_path = state.sent | label & ~note, state.ghosts_on_path | 1 << ghost
+        return State(ghost, sent, sets, state, move, state.depth + 1, ghosts_on_path)
 
-    def settle(self, state: State, turns: list[Turn] | None = None) -> State:
-        """Let the nodes settle in turn, until none has news. This changes `state`."""
-        offers, attention = self.context(state.ghost)
+    def saturate(self, state: State, turns: list[Turn] | None = None) -> State:
+        """Add to `state`, in place, all that the nodes can do without a move, and return it.
+
+        One node's messages can enable steps of another, so the nodes take turns until none sends
+        anything new. If `turns` is given, each turn is appended to it.
+        """
+        enabled, visibility = self.context(state.ghost)
         events_for = self.system.signals.events_for
         sent, sets = state.sent, list(state.sets)
-        settled_on = self._settled_in_parent(state)
+        saturated_on = self._saturated_in_parent(state)
         before = None
         while sent != before:
             before = sent
-            for place, node in enumerate(self.nodes):
-                inbox = (sent | offers) & events_for[node.name]
-                if (inbox, sent & node.emitted) != settled_on.get(place):
-                    states, sends, _ = node.settle(sets[place], inbox, sent, attention)
+            for node_index, node in enumerate(self.nodes):
+                inbox = (sent | enabled) & events_for[node.name]
+                # A node can do more only if its inbox has grown, or if one of its own messages is
+                # no longer new, which turns a move into a quiet step.
+                if (inbox, sent & node.emitted) != saturated_on.get(node_index):
+                    states, sends, _ = node.saturate(sets[node_index], inbox, sent, visibility)
                     if turns is not None:
-                        turns.append(Turn(node.name, sets[place], inbox, sends & ~sent))
-                    sets[place] = states
+                        turns.append(Turn(node.name, sets[node_index], inbox, sends & ~sent))
+                    sets[node_index] = states
                     sent |= sends
-                    settled_on[place] = inbox, sent & node.emitted
+                    saturated_on[node_index] = inbox, sent & node.emitted
             for name, stateless in self.system.stateless.items():
                 inbox = sent & events_for[name]
                 sends = stateless.sends(inbox)
@@ -136,41 +186,53 @@ class Graph:
         state.sent, state.sets = sent, tuple(sets)
         return state
 
-    def _settled_in_parent(self, state: State) -> dict[int, tuple[Bits, Bits]]:
-        """Return the inbox and the sent messages on which each unchanged node has settled."""
+    def _saturated_in_parent(self, state: State) -> dict[int, tuple[Bits, Bits]]:
+        """Return the nodes that were saturated in the parent state, and still have the same set.
+
+        The result maps each such node's index to its inbox and its own sent messages in the parent.
+        As long as these stay the same, `saturate` can skip the node.
+        """
         parent, context = state.parent, self.context(state.ghost)
         if parent is None or self.context(parent.ghost) != context:
+            # In another phase, other steps may be quiet.
             return {}
         events, events_for = parent.sent | context[0], self.system.signals.events_for
         return {
-            place: (events & events_for[node.name], parent.sent & node.emitted)
-            for place, node in enumerate(self.nodes)
-            if state.sets[place] == parent.sets[place]
+            node_index: (events & events_for[node.name], parent.sent & node.emitted)
+            for node_index, node in enumerate(self.nodes)
+            if state.sets[node_index] == parent.sets[node_index]
         }
 
     def random_path(self, random: "Random", most_moves: int) -> list[State]:
-        """Return the states of one run of random moves."""
-        state = self.settle(self.first())
+        """Return the states of one run of random moves, for checks that need only a sample."""
+        state = self.saturate(self.first())
         while state.depth < most_moves and (moves := self.moves(state)):
-            state = self.settle(self.after(state, random.choice(moves)))
+            state = self.saturate(self.after(state, random.choice(moves)))
         return state.path()
 
 
 class Search:
     """Visits states until each state of a graph is covered by a visited one.
 
-    With `along`, it keeps to the ghosts that this accepts, and takes the highest ranks first.
+    With `along`, the search is not complete. It enters only states whose ghost `along` accepts, and
+    takes the highest ranks first. That finds a run with a given history quickly.
     """
 
     def __init__(self, graph: Graph, along: Callable[[int], bool] | None = None) -> None:
         self.graph = graph
         self.states = self.transitions = self.depth = 0
         self.queue: list[tuple[int, int, int, State]] = []
+        """A heap of the states to visit, each after the three numbers that decide its priority."""
         self._along = along
         self._kept: defaultdict[int, list[State]] = defaultdict(list)
-        self._likely: defaultdict[tuple[int, Bits], list[State]] = defaultdict(list)
-        """For a ghost and binding messages, the states that have covered one with these."""
-        self._by_outline: dict[Hashable, State] = {}
+        """For each ghost, the states that no other covers: an antichain."""
+        self._likely_covers: defaultdict[tuple[int, Bits], list[State]] = defaultdict(list)
+        """For a ghost and its visible messages, the states that have covered a state with these.
+
+        Trying them first saves most scans of `_kept`.
+        """
+        self._by_join_key: dict[Hashable, State] = {}
+        """In a wide search, the latest state of each group of states that are joined."""
         self._order = count()
 
     def __iter__(self) -> Iterator[State]:
@@ -191,45 +253,61 @@ class Search:
                     self._add(after)
 
     def _add(self, state: State) -> None:
+        """Saturate and queue a state unless it is covered, and drop the states that it covers."""
         kept, sent = self._kept[state.ghost], state.sent
-        likely = self._likely[state.ghost, sent & self.graph.context(state.ghost)[1].loud()]
-        if _cover_among(likely, state) is not None:
+        likely_covers = self._likely_covers[
+            state.ghost, sent & self.graph.context(state.ghost)[1].visible()
+        ]
+        # Saturating is expensive, so the test comes first. That loses nothing, because the cover
+        # contains the real states right after the move, and every run goes on from those.
+        if _cover_among(likely_covers, state) is not None:
             return
         if (cover := _cover_among(kept, state)) is not None:
-            likely.append(cover)
+            likely_covers.append(cover)
             return
-        likely.append(state)
-        self.graph.settle(state)
+        likely_covers.append(state)
+        self.graph.saturate(state)
         if self.graph.is_wide:
             self._join(state)
         sent = state.sent
-        for other in [each for each in kept if each.sent | sent == sent]:
+        for other in [old for old in kept if old.sent | sent == sent]:
             if _are_within(other.sets, state.sets):
                 other.is_covered = True
                 kept.remove(other)
         kept.append(state)
-        rank = self.graph.ghosts.outlook(state.ghost).rank
-        binding = sent & self.graph.context(state.ghost)[1].loud()
+        rank = self.graph.ghosts.summary(state.ghost).rank
+        binding = sent & self.graph.context(state.ghost)[1].visible()
+        # The order affects only speed. A state can be covered only by one with the same ghost, so
+        # it pays to find all states of a ghost before any is visited, which the ranks aim at.
         order = rank if self._along is None else -rank, binding.bit_count(), next(self._order)
         heappush(self.queue, (*order, state))
 
     def _join(self, state: State) -> None:
-        """Let a state also cover the last one with the same binding messages and traits."""
+        """Enlarge a state of a wide search, so that it also covers the latest similar state.
+
+        Two states are similar if they have the same ghost, the same binding messages and the same
+        relevant traits. The union may combine node states that no real run combines.
+        """
         graph = self.graph
-        _, attention = graph.context(state.ghost)
+        _, visibility = graph.context(state.ghost)
         traits = [node.traits(states) for node, states in zip(graph.nodes, state.sets, strict=True)]
-        outline = state.ghost, state.sent & attention.loud(), *map(attention.essence, traits)
-        other = self._by_outline.get(outline)
-        self._by_outline[outline] = state
+        join_key = (
+            state.ghost,
+            state.sent & visibility.visible(),
+            *map(visibility.relevant_traits, traits),
+        )
+        other = self._by_join_key.get(join_key)
+        self._by_join_key[join_key] = state
         if other is not None:
             joined = state.sent | other.sent, tuple(map(or_, state.sets, other.sets))
             if joined != (state.sent, state.sets):
                 state.sent, state.sets = joined
-                state.past |= other.past
-                graph.settle(state)
+                state.ghosts_on_path |= other.ghosts_on_path
+                graph.saturate(state)
 
 
 def _cover_among(others: Sequence[State], state: State) -> State | None:
+    """Return a state of `others` that covers `state`, or None. All must have the same ghost."""
     sent, sets = state.sent, state.sets
     for other in reversed(others):
         if other.sent & sent == sent and _are_within(sets, other.sets):
@@ -238,4 +316,6 @@ def _cover_among(others: Sequence[State], state: State) -> State | None:
 
 
 def _are_within(smaller: tuple[Bits, ...], larger: tuple[Bits, ...]) -> bool:
+    """Whether each set in `smaller` is a subset of the set at the same index in `larger`."""
+    # This is `small | large == large` for each pair. It uses `map` because it runs very often.
     return all(map(eq, map(or_, smaller, larger), larger))

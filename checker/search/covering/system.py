@@ -1,7 +1,23 @@
-"""What the covering search is told of a system, and the numbers by which both name things.
+"""The interface between the covering search and the system that it checks.
 
-The network keeps every message that was ever sent, and a lost message is one that is never taken.
-A *ghost* is what the judges remember. No node reads it, and a step changes it by a *note*.
+The system is a set of nodes on a *monotonic network*, as in specifications of Paxos. The network
+keeps every message that was ever sent, and the receiver may take a message at any time and any
+number of times. That models delay and duplication, and a lost message is one that is never taken.
+
+The package uses these terms:
+
+- An *event* is an input of one node, such as the arrival of a message, a tick or a fault. A node's
+  *inbox* is the set of events that it can take now.
+- A *ghost* is one value of the history variables, in which the invariants remember the past. No
+  node reads the ghost, but the ghost decides which requests and faults are still possible.
+- A *note* is what one step tells the history variables, such as "the client got its reply".
+- A step's *label* is its output: the messages that it sends, and at most one note.
+- A *wide* search is an over-approximation. It merges more states than the *exact* search does, and
+  so may include runs that cannot happen.
+
+Events and notes are together called *signals*. Signals, ghosts and the states of each node are
+numbered, so that a set of them is an integer and a union or a subset test is one operation. For
+example, if the signals 0 and 2 are messages and 3 is a note, the label 0b1101 has all three.
 """
 
 from collections import defaultdict
@@ -25,23 +41,27 @@ class Signals:
 
     def __init__(self) -> None:
         self.values: list[Any] = []
+        """The event or note that has each number."""
         self.events_for: defaultdict[Hashable, Bits] = defaultdict(int)
+        """For each node, all events that are addressed to it."""
         self.notes: Bits = 0
+        """The signals that are notes."""
         self._numbers: dict[Hashable, int] = {}
 
     def event(self, node: Hashable, value: Hashable) -> Bits:
-        """Return the set of one event that a node can take, such as the arrival of a message."""
+        """Register an event of a node, and return the set that contains only this event."""
         bit = self._bit((node, value), value)
         self.events_for[node] |= bit
         return bit
 
     def note(self, value: Hashable) -> Bits:
-        """Return the set of one note."""
+        """Register a note, and return the set that contains only this note."""
         bit = self._bit((value,), value)
         self.notes |= bit
         return bit
 
     def _bit(self, key: Hashable, value: Hashable) -> Bits:
+        """Return the bit for a key. A new key gets the next number, which stands for `value`."""
         number = self._numbers.setdefault(key, len(self.values))
         if number == len(self.values):
             self.values.append(value)
@@ -49,72 +69,102 @@ class Signals:
 
 
 class Stateless(Protocol):
-    """A node that can always return to its first state, and so needs no state in the search."""
+    """A node whose state the search does not track, because a restart always resets it.
+
+    Old messages can reach the node again after a restart. What it can send therefore depends only
+    on the messages that were ever sent to it.
+    """
 
     def sends(self, inbox: Bits) -> Bits:
-        """Return all that it can send, given these events. More events never give less."""
+        """Return every message that the node can send if it may take the events in `inbox`.
 
-    def way_to(self, inbox: Bits, wanted: Bits) -> tuple[Bits, Sequence[Any]]:
-        """Return the events that it needs to send one message, and all that it does for that."""
+        The search relies on two properties: the result is complete, and a larger inbox never gives
+        a smaller result.
+        """
+
+    def run_that_sends(self, inbox: Bits, wanted: Bits) -> tuple[Bits, Sequence[Any]]:
+        """Find a run of the node that sends the message `wanted`, for a counterexample.
+
+        Return the part of `inbox` that the run uses, and the run's events in their order.
+        """
 
 
 class System(Protocol):
-    """The nodes, as pure functions."""
+    """The nodes to be checked. Their steps must be pure functions, because they are cached."""
 
     signals: Signals
     first_states: Mapping[Any, Hashable]
+    """The initial state of each node whose state the search tracks, by the node's name."""
     stateless: Mapping[Any, Stateless]
     first_events: Bits
     """The messages in flight at the start, and any other event that is always possible."""
 
-    def step(self, node: Any, state: Any, event: Any) -> tuple[Hashable, Bits]:  # noqa: ANN401 - the system's own values
-        """Return a node's next state, and the step's *label*: its messages and at most one note."""
+    def step(self, node: Any, state: Any, event: Any) -> tuple[Hashable, Bits]:  # noqa: ANN401 - each system has its own types
+        """Return a node's state after an event, and the messages and the note of that step."""
 
-    def traits(self, state: Any) -> Iterable[Hashable]:  # noqa: ANN401 - as above
-        """Return what a wide search must not blur of a node's state, if it joins two states.
+    def traits(self, state: Any) -> Iterable[Hashable]:  # noqa: ANN401 - the system's own type
+        """Return the properties of a node's state that a wide search should keep apart.
 
-        Any answer is sound. Fewer traits add runs that cannot happen, and save states.
+        A wide search merges two of its states only if their nodes have the same traits. No result
+        can make it miss a state. Fewer traits mean fewer states, but more false alarms.
         """
 
 
 class Phase(Protocol):
-    """Says which signals matter under a ghost. It is hashable, and many ghosts share one."""
+    """Decides which steps the search has to keep apart, given the history so far.
 
-    def is_seen(self, note: Any) -> bool:  # noqa: ANN401 - as above
-        """Whether a note may change the ghost. False is a promise that it does not."""
+    A phase is hashable. Many ghosts have the same phase, and then share cached results.
+    """
 
-    def is_binding(self, event: Any) -> bool:  # noqa: ANN401 - as above
-        """Whether a wide search remembers that the sender of this message has taken its step.
+    def is_visible(self, note: Any) -> bool:  # noqa: ANN401 - the system's own type
+        """Whether a step with this note may change the ghost.
 
-        Any answer is sound. False adds runs that cannot happen, and saves states.
+        The search ignores a note for which this returns False, so a wrong False can hide a bug.
         """
 
-    def essence(self, traits: frozenset[Any]) -> Hashable:
-        """Return what matters now of the traits of a node's set. Any answer is sound."""
+    def is_binding(self, event: Any) -> bool:  # noqa: ANN401 - the system's own type
+        """Whether a wide search should remember that a message's sender has taken its step.
+
+        For example, a follower that has confirmed a record must have stored it. If that message is
+        not binding, the search also combines it with the follower's earlier states. That only adds
+        runs, so no result can make the search miss a state.
+        """
+
+    def relevant_traits(self, traits: frozenset[Any]) -> Hashable:
+        """Reduce the traits of a node's possible states to what matters in this phase.
+
+        As with `System.traits`, the result only decides which states a wide search merges.
+        """
 
 
-class Outlook(NamedTuple):
-    """What the search needs to know of a ghost."""
+class GhostSummary(NamedTuple):
+    """What the search needs to know about one value of the history variables."""
 
-    offers: Bits
-    """The events that it allows beside messages. A step on one has a note that is seen."""
+    enabled: Bits
+    """The events other than messages that are enabled, such as a client's next request.
+
+    In an exact search, a step on such an event must have a visible note.
+    """
     phase: Phase
     rank: int
     """Lower ranks are searched first. It is fastest if each note raises the rank."""
 
 
 class Ghosts(Protocol):
-    """The ghosts of a system, by number. The first has the number 0."""
+    """The values that the history variables can take, by number. The initial value is number 0."""
 
     def after(self, ghost: int, note: int) -> int:
-        """Return the ghost after a step with the note of this number."""
+        """Return the number of the ghost after a step, given the number of that step's note."""
 
-    def outlook(self, ghost: int) -> Outlook:
-        """Return what follows from a ghost."""
+    def summary(self, ghost: int) -> GhostSummary:
+        """Return the enabled events, the phase and the rank, given these history variables."""
 
 
 class EndlessError(Exception):
-    """A node has so many states or messages that they are unlikely to end, as with a counter."""
+    """A node has so many states or messages that it probably has an unbounded counter.
+
+    The search then ends without a verdict.
+    """
 
     def __init__(self, node: Hashable, values: Sequence[Any]) -> None:
         super().__init__(node)

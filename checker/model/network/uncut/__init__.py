@@ -1,6 +1,14 @@
-"""Searches the uncut scopes of the target, with `search.covering`.
+"""Checks the target protocol in scopes with arbitrary message loss, delay and duplication.
 
-`system`, `rounds` and `ghost_classes` describe a scope to that search. `judging` looks at its
-states, `replaying` turns one into a plain run, and `searching` puts them together.
-`docs/reference/covering-search.md` says what each assumes.
+The code calls these scopes *uncut*. They are searched with `search.covering`, which misses no state
+of the system that it is given. This package describes a scope as such a system:
+
+- `searching` runs the search and writes the report. Begin there: its docstring lists every
+  shortcut, and says which of them are checked only on samples.
+- `system` presents the real roles as nodes, and `rounds` does so for a coordinator that may tick
+  and restart at any time.
+- `ghost_classes` keeps the history variables, and `phases` says which steps to keep apart.
+- `judging` looks for violations and goals in a state, and `replaying` confirms them with a run.
+- `dead_ends` tests liveness on a sample of states.
+- `excerpts` and `read_cache` find out which values the roles and the invariants read.
 """

@@ -1,6 +1,12 @@
-"""Demands service from a sample of a scope's states, on the plain network and without bounds.
+"""Tests liveness, and the invariants that depend on the order of events, on a sample of runs.
 
-There the judge of the random runs also sees the invariants that need the order of events.
+The covering search checks only safety, and its states do not remember the order of faults and
+requests. So this module picks a few reachable states at random, constructs a real run to each, and
+replays that run in the simulator of the random runs, which checks every invariant. It then stops
+all faults, lifts the scope's bounds, and requires the cluster to recover and serve requests.
+
+A *dead end* is a state from which the cluster does not recover. This is only a sample, so a dead
+end that is not picked goes unnoticed.
 """
 
 from collections.abc import Callable
@@ -25,39 +31,53 @@ from malachi_model.checker.search.report import LawReport, Trace
 _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 
 MOST_MOVES = 60
+"""Ends a random path through the search's states, if it has not run out of moves by then."""
 
 
 @dataclass
-class ServiceSample:
-    """The states from which service has been demanded so far."""
+class LivenessSample:
+    """Picks states of a scope one by one, and tests that the cluster recovers from each."""
 
     graph: Graph
     replayer: Replayer
     left_out: frozenset[str]
-    """The invariants that the user does not want judged."""
+    """The names of the invariants that the user does not want checked."""
     drawn: int = 0
-    due: int = 0
-    """How many of them were within the promise."""
+    """How many states have been tested."""
+    required: int = 0
+    """In how many of them liveness was required, because the protocol tolerates their faults."""
 
     def try_another(self) -> Trace | None:
-        """Draw a state from a random run, and return a short run to it if it is a dead end."""
-        random = Random(self.drawn)  # noqa: S311 - a sample
+        """Test one more random state, and return a counterexample if an invariant is violated."""
+        random = Random(self.drawn)  # noqa: S311 - a repeatable sample, not a secret
         self.drawn += 1
         path = self.graph.random_path(random, MOST_MOVES)
+        # Little has happened in the first third of a path, so recovery from there says little.
         state = random.choice(path[len(path) // 3 :])
-        chosen = {place: random.choice([*members(it)]) for place, it in enumerate(state.sets)}
+        # A state of the search has a set of states for each node. Pick one from each set.
+        chosen = {
+            place: random.choice([*members(states)]) for place, states in enumerate(state.sets)
+        }
         replay = self.replayer.play(witness(self.graph, state, chosen))
-        run = self._served(replay)
-        self.due += run.was_due
+        run = self._run_with_recovery(replay)
+        self.required += run.was_due
         if not run.broken - self.left_out:
             return None
-        return self.breach_in(replay) or self._trace(replay, self._served, THEN_SERVICE)
+        # If the run violates an invariant even before the recovery, report that.
+        return self.violation_in(replay) or self._shrunk_violation(
+            replay, self._run_with_recovery, THEN_SERVICE
+        )
 
-    def breach_in(self, replay: Replay) -> Trace | None:
-        """Return a counterexample if the judge of the random runs objects to a run itself."""
-        return self._trace(replay, self._played, IN_RUNS_ONLY)
+    def violation_in(self, replay: Replay) -> Trace | None:
+        """Return a counterexample if a run violates an invariant in the simulator, or else None."""
+        return self._shrunk_violation(replay, self._run, IN_RUNS_ONLY)
 
-    def _trace(self, replay: Replay, play: Callable[[Replay], Run], remark: str) -> Trace | None:
+    def _shrunk_violation(
+        self, replay: Replay, play: Callable[[Replay], Run], remark: str
+    ) -> Trace | None:
+        """Run `replay` with `play`. If that violates an invariant, return a
+        shrunk counterexample.
+        """
         name = min(play(replay).broken - self.left_out, default=None)
         if name is None:
             return None
@@ -65,13 +85,16 @@ class ServiceSample:
         law = LawReport(*title_of(invariant_named(name)), "broken")
         return Trace(self.replayer.model.initial, replay.moves, law, remark=remark)
 
-    def _played(self, replay: Replay) -> Run:
+    def _run(self, replay: Replay) -> Run:
+        """Repeat a run in the simulator of the random runs, which checks every invariant."""
         return played(self.replayer.system.scope.wiring, replay.happenings)
 
-    def _served(self, replay: Replay) -> Run:
-        return served(self._played(replay))
+    def _run_with_recovery(self, replay: Replay) -> Run:
+        """Repeat a run in the simulator, then stop all faults and test liveness."""
+        return served(self._run(replay))
 
     def __str__(self) -> str:
         return (
-            f"liveness from a sample of {self.drawn} states, in {self.due} of which it is required"
+            f"liveness from a sample of {self.drawn} states, "
+            f"in {self.required} of which it is required"
         )

@@ -1,6 +1,12 @@
-"""Stand-ins for values of which a slim search keeps only a part. To ask one for more is an error.
+"""Stand-ins that find out whether code reads a value that the search has left out.
 
-So the search does not assume that the rest is never read: it finds out, and then begins again.
+A *slim* search saves states by leaving out values that today's roles and invariants do not read.
+The user may have edited that code, so the search does not trust this. It passes a stand-in in place
+of the value, and any read of a missing part raises ReadsMoreError. The search then starts again
+without the shortcut.
+
+For example, an invariant about the segment s0 gets a store whose `copies` is a `OneCopy`.
+`copies.get(s0)` returns the real copy, but `copies.get(s1)` and `len(copies)` raise.
 
 Python answers many questions about an object by itself, such as `==`, `repr`, `isinstance` and the
 patterns of `match`. A stand-in has to refuse each of them, or the code would go on with a wrong
@@ -15,7 +21,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 class ReadsMoreError(Exception):
-    """A judge or a role looks at something that the search has left out, to be faster."""
+    """An invariant or a role depends on something that the search has left out to be faster."""
 
 
 class Tripwire:
@@ -25,7 +31,7 @@ class Tripwire:
         self.is_tripped = False
 
     def trip(self) -> NoReturn:
-        """Refuse a read."""
+        """Record that a read was refused, and raise ReadsMoreError."""
         self.is_tripped = True
         raise ReadsMoreError
 
@@ -36,7 +42,7 @@ class Tripwire:
 
 
 class Excerpt:
-    """A stand-in that refuses every use. A subclass allows the few that it can answer truly."""
+    """A stand-in that refuses every use. A subclass allows the few that it can answer correctly."""
 
     __slots__ = ("_tripwire",)
 
@@ -44,6 +50,7 @@ class Excerpt:
         self._tripwire = tripwire
 
     def _refuse(self, *_: object) -> NoReturn:
+        """Raise ReadsMoreError, whatever the arguments, so that this can be any special method."""
         self._tripwire.trip()
 
     def __getattr__(self, _name: str) -> object:
@@ -68,7 +75,7 @@ class Excerpt:
 
 
 class SomeFields(Excerpt):
-    """A dataclass, of which only the given fields may be read."""
+    """Stands in for a dataclass, of which only the given fields may be read."""
 
     def __init__(self, tripwire: Tripwire, **fields: object) -> None:
         super().__init__(tripwire)
@@ -83,7 +90,7 @@ class SomeFields(Excerpt):
 
 @Mapping.register
 class OneCopy(Excerpt):
-    """The copies of a store, of which only one may be read."""
+    """Stands in for a store's map of copies, of which only one segment's copy may be read."""
 
     __slots__ = ("_copy", "_key")
 
@@ -92,13 +99,13 @@ class OneCopy(Excerpt):
         self._key, self._copy = key, copy
 
     def get(self, key: SegmentId) -> Copy | None:
-        """Return that copy, if the store has it."""
+        """Return the copy of the allowed segment, or None if the store has none. Refuse others."""
         return self._copy if key == self._key else self._refuse()
 
 
 @Sequence.register
 class LastItem(Excerpt):
-    """A sequence that is not empty, of which only the last item may be read."""
+    """Stands in for a non-empty sequence, of which only the item at index -1 may be read."""
 
     __slots__ = ("_last",)
 
@@ -115,17 +122,20 @@ class LastItem(Excerpt):
 
 @Mapping.register
 class WriteOnly(Excerpt):
-    """A map that may be written, but not read."""
+    """Stands in for an immutable map that may be written, but not read."""
 
     __slots__ = ()
 
     def set(self, _key: object, _value: object) -> "WriteOnly":
-        """Return another such map, so that `is` does not take the two for equal."""
+        """Drop the entry. The result is a new object, as with a real map, because `is` can tell."""
         return WriteOnly(self._tripwire)
 
 
 class LeftOut(Excerpt):
-    """Marks a field that a state does not have. The search compares states; no role sees this."""
+    """Marks a field that was removed from a node's state. No role ever sees this marker.
+
+    Unlike the other stand-ins, it can be hashed and compared, because the search stores states.
+    """
 
     __slots__ = ()
 

@@ -1,7 +1,17 @@
-"""The ghosts of a covering search: what the judges remember, in classes that they treat alike.
+"""Keeps the history variables of a covering search, and merges histories that are equivalent.
 
-Two runs that list and acknowledge the same in another order have different ghosts. The search keeps
-the first ghost of each class, and `audit` checks that the others would have got the same verdicts.
+A *ghost* is one value of the history variables: what clients asked and were told, what was written,
+what the vnodes recorded, and which faults happened. A step changes the ghost by its `Note`. The
+invariants about replies and about changes of metadata are checked here, in that step.
+
+The ghost remembers the order of past events, which multiplies the states although the invariants
+rarely care. For example, a produce may be acknowledged before or after a roll seals its segment.
+Once both have happened, the two histories should get the same verdicts for ever. So a *slim* search
+puts ghosts into equivalence classes (`_class_of`), and keeps only the first ghost of each.
+
+That is correct if the equivalence is a bisimulation: from all ghosts of a class, the same note must
+lead to the same class and the same verdict. This is not proved. `audit` tests it after the search,
+completely if that takes at most `AUDITED_STEPS` steps, and otherwise only on a sample.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -27,7 +37,7 @@ from malachi_model.checker.model.network.truth import Call, Listing, with_new_re
 from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
 from malachi_model.checker.model.network.uncut.phases import TargetPhase, phase_of
 from malachi_model.checker.model.network.uncut.system import Note, TargetSystem
-from malachi_model.checker.search.covering.system import Bits, Outlook
+from malachi_model.checker.search.covering.system import Bits, GhostSummary
 from malachi_model.reference.target.messages import BrokerChange, Commit, Consume, Health, Roll
 from malachi_model.reference.target.values import Log
 from malachi_model.spec.maps import Map
@@ -37,69 +47,90 @@ from malachi_model.spec.values import replace
 _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 
 AUDITED_STEPS = 2_000
-"""If the ghosts have more steps than this, the audit is a sample."""
+"""The most steps that `audit` takes. It limits the time, as the orders of events are many."""
+
+
+NEWEST_STEPS = 3
+"""The audit mostly takes one of this many newest steps, so that a sample reaches ends of runs."""
+ANY_STEP_ONE_IN = 10
+"""Once in this many times it takes any waiting step, so that a sample also has other beginnings."""
 
 
 class Ghost(NamedTuple):
-    """The ghost variables of a state."""
+    """One value of the history variables."""
 
     facts: Facts
     calls: Calls
     faults: frozenset[int] = frozenset()
+    """The indices of those of the scope's faults that have happened."""
     is_broken: bool = False
-    """Whether the step to it has broken an invariant of answers or of changes."""
+    """Whether the step to this ghost violated an invariant about replies or metadata changes."""
 
     def variables(self) -> dict[str, Hashable]:
-        """Return them by their names in the plain model."""
+        """Return the history variables by the names that they have in the scope's `Model`."""
         return {FACTS: self.facts, CALLS: self.calls, FAULTS: self.faults}
 
 
 class GhostClasses:
-    """Numbers the ghosts. Without `is_slim`, each is a class of its own."""
+    """Numbers the classes of ghosts. Without `is_slim`, each ghost is a class of its own."""
 
     def __init__(
         self, system: TargetSystem, judges: Judges, goals: Sequence[Condition], *, is_slim: bool
     ) -> None:
         self.system, self.judges, self.is_slim = system, judges, is_slim
         self.values: list[Ghost] = []
-        self.outlook = cache(self._outlook)
+        """For each class, the first ghost that was found, which represents the class."""
+        self.summary = cache(self._summarize)
         self._goals = [each.holds for each in goals if each.reads == (CALLS,)]
-        self._sources = [it for it in system.scope.sources() if it[1].variable in {CALLS, FAULTS}]
+        self._sources = [
+            (node, source)
+            for node, source in system.scope.sources()
+            if source.variable in {CALLS, FAULTS}
+        ]
+        """What offers the clients' requests and the faults to each node."""
         self._numbers: dict[Hashable, int] = {}
         self._steps: list[dict[int, int]] = []
+        """For each class, the class to which each note has led."""
         first = ghosts_of(system.scope.first.truth)
         self._number(Ghost(*first, is_broken=bool(judges.in_ghosts(first, first))))
 
     def after(self, ghost: int, note: int) -> int:
-        """Return the class after a step with a note."""
+        """Return the number of the class after a step, given the number of that step's note."""
         steps = self._steps[ghost]
         if note not in steps:
-            steps[note] = self._number(self._noted(self.values[ghost], note))
+            steps[note] = self._number(self._after_note(self.values[ghost], note))
         return steps[note]
 
-    def like(self, ghosts: Bits) -> Callable[[int], bool]:
-        """Return a test for the classes that differ from one of these only by a fault."""
+    def similar_to(self, ghosts: Bits) -> Callable[[int], bool]:
+        """Return a test that accepts the classes in `ghosts`, and also those with faults added.
 
-        def is_like(number: int) -> bool:
+        The loosest search leaves some faults out of its ghosts. A real run to one of its states has
+        those faults, so the search for that run must accept them.
+        """
+
+        def is_similar(number: int) -> bool:
             faultless = self._class_of(self.values[number]._replace(faults=frozenset()))
             return bool(ghosts & (1 << number | 1 << self._numbers.get(faultless, number)))
 
-        return cache(is_like)
+        return cache(is_similar)
 
     def audit(self) -> bool:
-        """Take the steps of each class with its other ghosts too. Return whether that was all.
+        """Test that the ghosts which were merged into a class behave like its representative.
 
-        Raises ReadsMoreError if one gets another verdict, or ends in another class.
+        This repeats the steps of the search from the initial ghost, without merging. It raises
+        ReadsMoreError if a step gets another verdict, or ends in another class, than it did in the
+        search. It returns True if it has tested every step, and False if only a sample.
         """
-        random, seen = Random(0), {self.values[0]}  # noqa: S311 - a sample
+        random, seen = Random(0), {self.values[0]}  # noqa: S311 - a repeatable sample
+        # Each entry has a ghost, a note, and the class to which that note led in the search.
         waiting = [(self.values[0], *step) for step in self._steps[0].items()]
         for _ in range(AUDITED_STEPS):
             if not waiting:
                 break
-            # Mostly one of the newest, so that a sample gets to the ends of runs.
-            oldest = 0 if random.randrange(10) == 0 else max(0, len(waiting) - 3)
+            takes_any = random.randrange(ANY_STEP_ONE_IN) == 0
+            oldest = 0 if takes_any else max(0, len(waiting) - NEWEST_STEPS)
             before, note, number = waiting.pop(random.randrange(oldest, len(waiting)))
-            after = self._noted(before, note)
+            after = self._after_note(before, note)
             if self._numbers.get(self._class_of(after)) != number:
                 raise ReadsMoreError
             if after not in seen:
@@ -108,23 +139,27 @@ class GhostClasses:
         return not waiting
 
     def _number(self, ghost: Ghost) -> int:
+        """Return the number of a ghost's class. The first ghost of a new class represents it."""
         number = self._numbers.setdefault(self._class_of(ghost), len(self.values))
         if number == len(self.values):
             self.values.append(ghost)
             self._steps.append({})
         return number
 
-    def _noted(self, ghost: Ghost, number: int) -> Ghost:
+    def _after_note(self, ghost: Ghost, note: int) -> Ghost:
+        """Return the ghost after the note with this number. An exception counts as a violation."""
         try:
-            return self._judged(ghost, self.system.signals.values[number])
-        except Exception:  # noqa: BLE001 - if a run gets here, its replay raises it again
+            return self._apply_note(ghost, self.system.signals.values[note])
+        except Exception:  # noqa: BLE001 - the replay raises it again, with its run
             return ghost._replace(is_broken=True)
 
-    def _judged(self, ghost: Ghost, note: Note) -> Ghost:
+    def _apply_note(self, ghost: Ghost, note: Note) -> Ghost:
+        """Record a step in the history variables, and check its replies and metadata changes."""
         facts, calls, faults, _ = ghost
         if note.offer is not None and isinstance(note.offer.happening, Ask):
             calls = self.judges.after_ask(facts, calls, note.offer.happening)
         elif note.offer is not None:
+            # The step is a fault, whose offer carries the new set of faults that have happened.
             faults = cast("frozenset[int]", note.offer.left)
         for key, span in note.stored:
             written = facts.written.set(key, with_new_records(facts.written.get(key), span))
@@ -135,37 +170,50 @@ class GhostClasses:
         return Ghost(*after, faults, bool(self.judges.in_ghosts((facts, calls), after)))
 
     def _class_of(self, ghost: Ghost) -> Hashable:
+        """Return the key that equivalent ghosts share.
+
+        The key leaves out the old versions of the topic's metadata, apart from the commands that
+        caused them. Of each client's call, it keeps what the invariants may still ask about.
+        """
         if not self.is_slim or ghost.is_broken:
             return ghost
         facts, history = ghost.facts, ghost.facts.listings[TOPIC]
-        last = history[-1]
+        latest = history[-1]
         return (
-            (last.topic, last.positions),
-            frozenset((each.id, each.start, each.seal) for each in last.expired),
-            tuple(each.cause for each in history if each.cause),
+            (latest.topic, latest.positions),
+            frozenset((segment.id, segment.start, segment.seal) for segment in latest.expired),
+            tuple(listing.cause for listing in history if listing.cause),
             replace(facts, listings=facts.listings.delete(TOPIC)),
-            Map((request, _gist(call, history)) for request, call in ghost.calls.items()),
+            Map((request, _relevant_part(call, history)) for request, call in ghost.calls.items()),
+            # A goal may ask for more of a call than the invariants do, and must not be merged away.
             tuple(holds(ghost.calls) for holds in self._goals),
             ghost.faults,
         )
 
-    def _outlook(self, number: int) -> Outlook:
-        ghost, offers = self.values[number], 0
+    def _summarize(self, number: int) -> GhostSummary:
+        """Return the requests and faults that a ghost enables, with its phase and its rank."""
+        ghost, enabled = self.values[number], 0
         for node, source in self._sources:
             for offer in source.offers(ghost.variables()[source.variable]):
+                # Without `left`, a request is the same event under every ghost, so that the node's
+                # cached steps are used again.
                 event = offer._replace(left=None) if source.variable == CALLS else offer
-                offers |= self.system.signals.event(node, event)
+                enabled |= self.system.signals.event(node, event)
         phase = phase_of(ghost.facts, ghost.calls, self.system.scope)
-        return Outlook(offers, phase, self._rank(ghost))
+        return GhostSummary(enabled, phase, self._rank(ghost))
 
     def _rank(self, ghost: Ghost) -> int:
-        """Count how much has happened."""
+        """Count how much has happened in a history. The search visits lower ranks first.
+
+        The count affects only speed, and should rise with every step that changes the ghost.
+        """
         facts, history = ghost.facts, ghost.facts.listings[TOPIC]
         listed = self.judges.truth(facts).listed()
         return (
-            sum(1 + bool(each.seal) + each.moves for each in listed)
+            sum(1 + bool(segment.seal) + segment.moves for segment in listed)
+            # An expired segment counts more than it could while it was opened, sealed and moved.
             + (3 + self.system.scope.bounds.most_moves) * len(history[-1].expired)
-            + sum(each.cause is not None for each in history)
+            + sum(listing.cause is not None for listing in history)
             + sum(len(span.records) for span in facts.written.values())
             + sum(1 + (call.result is not None) for call in ghost.calls.values())
             + len(facts.joined)
@@ -175,36 +223,45 @@ class GhostClasses:
 
 
 class LooseGhosts:
-    """The same ghosts, with loose phases."""
+    """The same ghosts, for the loosest search, which merges more states (see `phases`)."""
 
     def __init__(self, ghosts: GhostClasses) -> None:
         self.ghosts = ghosts
         self.after = ghosts.after
-        self.outlook = cache(self._outlook)
+        self.summary = cache(self._summarize)
 
-    def _outlook(self, ghost: int) -> Outlook:
-        offers, phase, rank = self.ghosts.outlook(ghost)
+    def _summarize(self, ghost: int) -> GhostSummary:
+        """Return the ghost's usual summary, with its phase marked as loose."""
+        enabled, phase, rank = self.ghosts.summary(ghost)
         assert isinstance(phase, TargetPhase)
-        return Outlook(offers, phase._replace(is_loose=True), rank)
+        return GhostSummary(enabled, phase._replace(is_loose=True), rank)
 
 
-def _gist(call: Call, history: Sequence[Listing]) -> Hashable:
-    """Return what the judges may still ask about a call."""
+def _relevant_part(call: Call, history: Sequence[Listing]) -> Hashable:
+    """Return the part of a client's call that the invariants may still ask about.
+
+    A call refers to versions of the metadata by their indices in `history`, which depend on the
+    order of unrelated events. So the result has what those versions say instead. A reply has been
+    checked when it was sent, so little is kept of a call that has ended.
+    """
     if isinstance(call.operation, BrokerChange):
         return call.since, call.result
     if isinstance(call.result, Health):
         return "answered", call.result.is_healed
+    # A call is placed in time by the number of commands that had changed the metadata.
     index = call.since if call.result is None else call.until or 0
-    commands = sum(each.cause is not None for each in history[: index + 1])
+    commands_before = sum(listing.cause is not None for listing in history[: index + 1])
     if call.result is not None:
         refusal = isinstance(call.result, Refusal) and call.result
-        return commands, "answered", refusal, refused_keys(call)
+        return commands_before, "answered", refusal, refused_keys(call)
     logs = history[index].topic.logs
     match call.operation:
         case Consume() | Commit():
+            # The reply will be compared with how far each range reached when the call began.
             ends = ((key, max(log.edge, call.promised.get(key, 0))) for key, log in logs.items())
-            return commands, Map(ends)
+            return commands_before, Map(ends)
         case Roll(range_id):
-            return commands, logs.get(range_id, Log()).head
+            # A roll has to seal the segment that was active when it began.
+            return commands_before, logs.get(range_id, Log()).head
         case _:
-            return commands
+            return commands_before

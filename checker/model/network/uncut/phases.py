@@ -1,7 +1,17 @@
-"""Which steps of the target the covering search keeps apart, given what is listed and written.
+"""Decides which steps of the target protocol the covering search keeps apart.
 
-The choice of binding messages and of traits only affects speed. If there are too few, a wide search
-raises an alarm that no run confirms, and a stricter search takes over. A new kind of message binds.
+The *exact* search makes a new state for each step that sends a new message. The *wide* search does
+so only for a *binding* message, which commits its sender to something. For example, a follower that
+has confirmed a record of an active segment must have stored it. If that message did not bind, the
+search would combine it with the follower's earlier states, and raise a false alarm about a lost
+record. The wide search also merges states whose stores have the same *traits*, which summarise
+their copies. The *loose* search is a wide search that merges still more.
+
+What binds depends on the history so far, and `TargetPhase` holds the part that matters.
+
+The choice of binding messages and of traits affects only speed. With too few, the search includes
+more runs that cannot happen, no replay confirms its alarm, and a stricter search takes over. A new
+kind of message binds by default. Only `is_visible` could hide a bug if it were wrong.
 """
 
 from collections.abc import Hashable, Iterator, Mapping
@@ -13,8 +23,8 @@ from malachi_model.checker.model.network.links import Arrival
 from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_lines import TOPIC
 from malachi_model.checker.model.network.truth import Call
-from malachi_model.checker.model.network.uncut.rounds import Heard, subject_of
-from malachi_model.checker.model.network.uncut.system import Holding, Levelled, Note
+from malachi_model.checker.model.network.uncut.rounds import SliceEvent, subject_of
+from malachi_model.checker.model.network.uncut.system import CaughtUp, CopySummary, Note
 from malachi_model.reference.target.messages import (
     Absent,
     Append,
@@ -36,7 +46,7 @@ from malachi_model.reference.target.values import Address, RequestId, Segment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import SegmentId
 
-HARMLESS = frozenset(
+NEVER_BINDING = frozenset(
     {
         *("Fetch", "RecordSeal", "SendTail", "Read", "Locate"),
         *("Replicate", "Tail", "Closed", "CheckDisk", "ListCopies", "ListTopics"),
@@ -44,164 +54,201 @@ HARMLESS = frozenset(
         *("Probe", "Present", "Formatted", "Members", "Audit", "Moved", "OpenSegment", "PastEnd"),
     }
 )
-"""Messages that commit their sender to nothing."""
+"""The names of the messages that commit their sender to nothing."""
 QUIET_FAULTS = Restart | DamageCopy | Stop
-"""A lost disk is not among them: three new disks at once make more listings than each by itself."""
+"""The faults that a loose search leaves out of the history, if the scope allows only one fault.
+
+Each node can then have one of them, which only adds runs. A lost disk is not among them, because
+three new disks at once lead to more versions of the metadata than each does by itself.
+"""
 
 
 class TargetPhase(NamedTuple):
-    """The part of a ghost that decides which steps are quiet."""
+    """The part of the history variables that decides which steps the search keeps apart."""
 
     written: Map[SegmentId, int]
     """How many records each segment was ever given."""
-    heads: frozenset[SegmentId]
+    active: frozenset[SegmentId]
+    """The active segments: those in the metadata that have no seal."""
     movable: frozenset[Segment]
     """The sealed segments, as long as the scope allows another move."""
-    last_ends: frozenset[tuple[SegmentId, int]]
-    """The segments that have each batch that they can ever get, with their ends."""
+    final_ends: frozenset[tuple[SegmentId, int]]
+    """The segments that already have every batch that can still reach them, with their ends."""
     rolling: frozenset[Address]
     """The frontends at which a roll is under way."""
     expects_reads: bool
     """Whether a consume or a commit is yet to begin."""
-    is_read: bool
-    """Whether one is under way."""
+    is_reading: bool
+    """Whether a consume or a commit is under way."""
     sealed: Map[SegmentId, int]
-    """How many records each listed segment with a seal has."""
+    """How many records each sealed segment in the metadata has."""
     everywhere: frozenset[SegmentId]
-    """Those whose records were all in each store when the search began."""
+    """The sealed segments whose records were all in every store when the search began."""
     contested: frozenset[SegmentId]
     """The segments in which a producer or a consumer would notice a record above the seal."""
     has_spares: bool
-    """Whether a copy can move to another broker, and leave one behind for the sweep."""
+    """Whether there are more brokers than replicas, so that a move can leave a stale copy."""
     has_one_fault: bool
     is_loose: bool = False
-    """Whether to blur all that today's design allows, and to overlook the `QUIET_FAULTS`."""
+    """Whether to merge as much as today's design allows, and to overlook the `QUIET_FAULTS`."""
 
-    def is_seen(self, note: Note) -> bool:
-        """Whether a step may change the ghost. To store what was stored before does not."""
+    def is_visible(self, note: Note) -> bool:
+        """Whether the search has to record a step with this note in the history variables."""
         if note.offer is not None and isinstance(note.offer.happening, QUIET_FAULTS):
+            # A fault may be overlooked only if the step does nothing else that an invariant reads.
             return not (self.is_loose and self.has_one_fault and note == Note(note.offer))
         if note != Note(stored=note.stored):
             return True
+        # The step only stores records. The history keeps the first record at each offset, so a
+        # follower that stores what the primary already had changes nothing.
         return any(len(span.records) > self.written.get(key, 0) for key, span in note.stored)
 
     def is_binding(self, event: object) -> bool:
-        """Whether the wide search remembers that the sender of a message has taken its step."""
-        if isinstance(event, Levelled):
-            return event.segment_id in self.heads
-        arrival = event.arrival if isinstance(event, Heard) else event
+        """Whether a wide search remembers that the sender of a message has taken its step."""
+        if isinstance(event, CaughtUp):
+            return event.segment_id in self.active
+        arrival = event.arrival if isinstance(event, SliceEvent) else event
         if not isinstance(arrival, Arrival):
+            # This is the marker for a role that has failed.
             return True
         sender, _, message, _ = arrival
-        return type(message).__name__ not in HARMLESS and self._binds(sender, message)
+        return type(message).__name__ not in NEVER_BINDING and self._binds(sender, message)
 
     def _binds(self, sender: Address, message: Message) -> bool:  # noqa: PLR0911 - one case for each kind
-        is_about_a_head = subject_of(message) in self.heads
+        """Whether a message commits its sender to something that a later step could contradict."""
+        is_about_active = subject_of(message) in self.active
         match message:
             case Inventory():
+                # A report binds only if the coordinator may move a replica because of it.
                 return any(
                     _offers_a_move(message, segment) and self._needs_its_copy(segment.id)
                     for segment in self.movable
                 )
             case Fence():
-                # A roll commits itself to one head.
-                return is_about_a_head and sender in self.rolling
+                # A frontend that rolls has chosen the segment that it will seal.
+                return is_about_active and sender in self.rolling
             case Fenced(segment_id, _, end) if self.is_loose:
-                # A copy that has all that will ever come has nothing left to refuse.
-                return is_about_a_head and (segment_id, end) not in self.last_ends
+                # A fenced copy promises to take no more records. If it has every batch that can
+                # still come, it has nothing left to refuse.
+                return is_about_active and (segment_id, end) not in self.final_ends
             case Stored() | Served() if self.is_loose:
-                # A primary that forgot them would tell a later reader less.
-                return is_about_a_head and self.expects_reads
+                # A primary that went back to an earlier state would show a later reader less.
+                return is_about_active and self.expects_reads
             case Holds(segment, _, end):
-                # The primary sends on from there, also after a seal.
-                return is_about_a_head or (segment.id, end) not in self.last_ends
+                # The primary replicates from the confirmed end onward, even after a seal.
+                return is_about_active or (segment.id, end) not in self.final_ends
             case Append() | Absent() | Fenced() | Stored() | Served():
-                return is_about_a_head
+                return is_about_active
             case _:
                 return True
 
-    def _needs_its_copy(self, key: SegmentId) -> bool:
-        """Whether it may do harm if a move lists a disk that has not been filled."""
-        return not self.is_loose or self.has_spares or key not in self.everywhere
+    def _needs_its_copy(self, segment_id: SegmentId) -> bool:
+        """Whether records may be lost if a move of this segment picks a disk that lacks them."""
+        return not self.is_loose or self.has_spares or segment_id not in self.everywhere
 
-    def essence(self, traits: frozenset[Hashable]) -> Hashable:
-        """Return the traits of a node's set. Of a closed segment, keep only what can do harm."""
+    def relevant_traits(self, traits: frozenset[Hashable]) -> Hashable:
+        """Return those traits of a node's possible states that a wide search keeps apart.
+
+        A loose search keeps less: for an active segment it ignores the primary's replication state,
+        and for any other segment it keeps only the ways in which a copy could cause a violation.
+        """
         kept: set[Hashable] = set()
         for trait in traits:
-            if not (self.is_loose and isinstance(trait, Holding)):
+            if not (self.is_loose and isinstance(trait, CopySummary)):
                 kept.add(trait)
-            elif trait.segment_id in self.heads:
+            elif trait.segment_id in self.active:
                 kept.add(trait._replace(lead=None))
             else:
-                kept.update((trait.segment_id, danger) for danger in self._dangers(trait))
+                kept.update((trait.segment_id, risk) for risk in self._risks(trait))
         return frozenset(kept)
 
-    def _dangers(self, holding: Holding) -> Iterator[str]:
-        key = holding.segment_id
-        if key in self.contested and holding.status is Status.OPEN:
+    def _risks(self, copy: CopySummary) -> Iterator[str]:
+        """Yield a label for each way in which this copy of an inactive segment could do harm.
+
+        The labels are only compared with each other.
+        """
+        segment_id = copy.segment_id
+        if segment_id in self.contested and copy.status is Status.OPEN:
             yield "may confirm a record"
-        if self.is_read and holding.lead is not None:
-            yield f"may tell a reader of {max(holding.lead.held.values(), default=0)}"
-        if holding.records < self.sealed.get(key, 0) and holding.status is not Status.DAMAGED:
+        if self.is_reading and copy.lead is not None:
+            yield f"may tell a reader of {max(copy.lead.held.values(), default=0)}"
+        if copy.records < self.sealed.get(segment_id, 0) and copy.status is not Status.DAMAGED:
             yield "is short"
-        if key in self.sealed and self.has_spares:
-            yield f"may be swept after move {holding.move}"
+        if segment_id in self.sealed and self.has_spares:
+            yield f"may be swept after move {copy.move}"
 
 
 def _offers_a_move(inventory: Inventory, segment: Segment) -> bool:
+    """Whether an inventory shows a copy that was made for the segment's next move.
+
+    Such a copy is on a disk outside the replica set, which the coordinator may now add to the set.
+    """
     report = inventory.copies.get(segment.id)
     return bool(report and inventory.disk not in segment.replicas and report.move > segment.moves)
 
 
 def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
-    """Return the phase of a ghost."""
+    """Return the phase for these history variables: the stored facts and the clients' calls."""
     truth = scope.judges.truth(facts)
     listed = list(truth.listed())
     sealed = [segment for segment in listed if segment.seal is not None]
-    heads = frozenset(segment.id for segment in listed if segment.seal is None)
+    active = frozenset(segment.id for segment in listed if segment.seal is None)
     contents = {segment.id: truth.content(segment) for segment in truth.segments_ever(TOPIC)}
-    given = {**contents, **facts.written}
+    ever_written = {**contents, **facts.written}
 
-    coming = [ask for ask in scope.asks if ask.request not in calls]
-    waiting = [it for it in scope.asks if it.request in calls and calls[it.request].result is None]
+    not_begun = [ask for ask in scope.asks if ask.request not in calls]
+    waiting = [
+        ask for ask in scope.asks if ask.request in calls and calls[ask.request].result is None
+    ]
     undecided = _undecided_batches(scope, calls)
-    unsealed = undecided.difference(*(contents[key].requests for key in contents.keys() - heads))
-    is_read = any(isinstance(ask.operation, Consume | Commit) for ask in waiting)
-    # A closed segment can also get a late batch that the next one has acknowledged.
+    # The batches that are still undecided, and that no inactive segment contains.
+    unsealed = undecided.difference(
+        *(contents[segment_id].requests for segment_id in contents.keys() - active)
+    )
+    is_reading = any(isinstance(ask.operation, Consume | Commit) for ask in waiting)
+    # A sealed segment can also get a late copy of a batch that the next segment has acknowledged.
+    # So every batch counts for it that was undecided when the search began.
     racing = _undecided_batches(scope, scope.first.truth.calls)
     return TargetPhase(
-        written=Map((key, len(span.records)) for key, span in facts.written.items()),
-        heads=heads,
-        movable=frozenset(each for each in sealed if each.moves < scope.bounds.most_moves),
-        last_ends=frozenset(
-            (key, span.end)
-            for key, span in given.items()
-            if (undecided if key in heads else racing) <= {*span.requests}
+        written=Map((segment_id, len(span.records)) for segment_id, span in facts.written.items()),
+        active=active,
+        movable=frozenset(segment for segment in sealed if segment.moves < scope.bounds.most_moves),
+        final_ends=frozenset(
+            (segment_id, span.end)
+            for segment_id, span in ever_written.items()
+            if (undecided if segment_id in active else racing) <= {*span.requests}
         ),
         rolling=frozenset(ask.frontend for ask in waiting if isinstance(ask.operation, Roll)),
-        expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in coming),
-        is_read=is_read,
+        expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in not_begun),
+        is_reading=is_reading,
         sealed=Map((segment.id, len(contents[segment.id].records)) for segment in sealed),
         everywhere=frozenset(
-            each.id
-            for each in sealed
-            if _fewest_records(scope, each.id) >= len(contents[each.id].records)
+            segment.id
+            for segment in sealed
+            if _fewest_records(scope, segment.id) >= len(contents[segment.id].records)
         ),
         contested=frozenset(
-            key
-            for key, span in contents.items()
-            if unsealed or (is_read and not racing <= {*span.requests})
+            segment_id
+            for segment_id, span in contents.items()
+            if unsealed or (is_reading and not racing <= {*span.requests})
         ),
         has_spares=len(scope.layout.brokers) > scope.bounds.replicas,
         has_one_fault=scope.bounds.most_faults == 1,
     )
 
 
-def _fewest_records(scope: TargetScope, key: SegmentId) -> int:
-    return min(Holding.at(store, key).records for store in scope.first.truth.stores.values())
+def _fewest_records(scope: TargetScope, segment_id: SegmentId) -> int:
+    """Return the length of the shortest copy of a segment in the scope's initial state."""
+    return min(
+        CopySummary.at(store, segment_id).records for store in scope.first.truth.stores.values()
+    )
 
 
 def _undecided_batches(scope: TargetScope, calls: Mapping[RequestId, Call]) -> set[RequestId]:
     """Return the produces that have not begun, that wait, or that have timed out."""
     produces = (ask.request for ask in scope.asks if isinstance(ask.operation, Produce))
-    return {it for it in produces if it not in calls or calls[it].result in {None, Unavailable()}}
+    return {
+        request
+        for request in produces
+        if request not in calls or calls[request].result in {None, Unavailable()}
+    }

@@ -1,6 +1,8 @@
-"""Plays the events that the covering search has found on the plain model of their scope.
+"""Confirms what the covering search has found, by replaying it one event at a time.
 
-The plain model has no reduction. So what happens here can happen, whatever the search has assumed.
+The covering search merges states, and may include runs that cannot happen. So before a violation or
+a goal is reported, its events are replayed on the scope's *plain model*, which has one state for
+each node and takes no shortcut. Whatever happens in that replay can really happen.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -14,7 +16,7 @@ from malachi_model.checker.model.network.links import (
     Offer,
     link_name,
 )
-from malachi_model.checker.model.network.uncut.rounds import Heard
+from malachi_model.checker.model.network.uncut.rounds import SliceEvent
 from malachi_model.checker.model.network.uncut.system import TargetSystem
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.model import Model, Parts, Step
@@ -23,16 +25,19 @@ from malachi_model.checker.search.traces import failed_run
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.shrinking import Shrinker
 
-Event = Happening | Offer | Heard
+Event = Happening | Offer | SliceEvent
 
 
 class Replay(NamedTuple):
-    """A run of the plain model, up to its first breach."""
+    """A run of the plain model, which ends at its first violation if it has one."""
 
     happenings: tuple[Happening, ...]
+    """The events that took effect."""
     moves: tuple[Move, ...]
     last: Parts
+    """The state at the end of the run."""
     broken: tuple[str, ...]
+    """The names of the invariants that the last step or state violates."""
 
 
 class Replayer:
@@ -41,7 +46,7 @@ class Replayer:
     def __init__(self, model: Model, system: TargetSystem, judges: Judges) -> None:
         self.model, self.system, self.judges = model, system, judges
         self._steps: dict[str | None, list[tuple[Step, NodeRule]]] = {}
-        """The steps of each link; and under None, those of requests, ticks and faults."""
+        """The model's steps for each link. Those for requests, ticks and faults are under None."""
         for step in model.steps:
             assert isinstance(step.rule, NodeRule)
             source = step.rule.reactions.source
@@ -49,28 +54,31 @@ class Replayer:
             self._steps.setdefault(link, []).append((step, step.rule))
 
     def play(self, events: Iterable[Event]) -> Replay:
-        """Play events. Raises ModelError, with the run, if a role or an invariant raises."""
+        """Run the events from the initial state, until they end or an invariant is violated.
+
+        If a role or an invariant raises an exception, this raises ModelError with the run so far.
+        """
         state, happenings, moves = self.model.initial, [], list[Move]()
         try:
-            harms = self.judges.in_state(state)
+            violations = self.judges.in_state(state)
             for event in events:
-                if harms:
+                if violations:
                     break
                 happening = self._happening(event, state)
                 if (move := self._move(happening, state)) is not None:
                     happenings.append(happening)
                     moves.append(move)
                     before, state = state, move.parts
-                    harms = {**self.judges.in_step(None, before, state)}
-                    harms |= self.judges.in_state(state)
+                    violations = {**self.judges.in_step(None, before, state)}
+                    violations |= self.judges.in_state(state)
         except ModelError as error:
-            error.run = failed_run(self.model, (each.label for each in moves), error)
+            error.run = failed_run(self.model, (taken.label for taken in moves), error)
             raise
         except Exception as error:
-            made = model_error_from(self.model.name, error)
-            made.run = failed_run(self.model, (each.label for each in moves), made)
-            raise made from error
-        return Replay(tuple(happenings), tuple(moves), state, tuple(harms))
+            model_error = model_error_from(self.model.name, error)
+            model_error.run = failed_run(self.model, (taken.label for taken in moves), model_error)
+            raise model_error from error
+        return Replay(tuple(happenings), tuple(moves), state, tuple(violations))
 
     def shrunk(self, replay: Replay, still_fails: Callable[[Replay], bool]) -> Replay:
         """Return a run that still fails, and from which no single step can be taken out."""
@@ -82,19 +90,29 @@ class Replayer:
         return self.play(Shrinker(replay.happenings, attempt).shrink())
 
     def _happening(self, event: Event, state: Parts) -> Happening:
+        """Translate an event of the covering search into one of the plain model."""
         if isinstance(event, Offer):
             return event.happening
-        if not isinstance(event, Heard):
+        if not isinstance(event, SliceEvent):
             return event
+        # The search gave a coordinator only the part of a message that is about one segment.
+        # Deliver a complete message with that part, which has really been sent in this run.
         sender, to, _, _ = event.arrival
         link: Any = state.get(link_name(sender, to), ())
-        wholes = self.system.free[to].wholes_of(event)
-        return next((each for each in wholes if (each.message, 0) in link), event.arrival)
+        originals = self.system.free[to].originals_of(event)
+        return next(
+            (arrival for arrival in originals if (arrival.message, 0) in link), event.arrival
+        )
 
     def _move(self, happening: Happening, state: Parts) -> Move | None:
+        """Return the plain model's transition for an event, or None if it has
+        none in this state.
+        """
         link = link_name(*happening[:2]) if isinstance(happening, Arrival) else None
         for step, rule in self._steps.get(link, ()):
             values: list[Any] = [state[name] for name in step.reads]
+            # A step's first two variables are its node and the source of its events. The rule
+            # returns one outcome for each reaction, in the same order.
             for index, reaction in enumerate(rule.taken(*values[:2])):
                 if reaction.offer.happening == happening:
                     label, written = rule(*values)[index]

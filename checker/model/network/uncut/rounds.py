@@ -1,10 +1,29 @@
-"""All that a free coordinator can send: one that ticks and restarts any number of times.
+"""Computes every message that a *free* coordinator can send: one that ticks and restarts at will.
 
-It has nothing durable, and old messages can reach it again. So what it can send depends only on
-what was ever sent to it, and the search keeps no state for it. This module runs the real role in
-*rounds*: after a restart it hears at most one report of each node and ticks, and then it hears the
-replies about a segment in any order. That no other run sends more is an assumption, which
-`FreeCoordinator.random_walk` tests on samples.
+Tracking such a coordinator's states would multiply the states of the search. But it has no durable
+state, and old messages can reach it again after a restart. So what it can send depends only on the
+messages that were ever sent to it, and the search needs no state for it.
+
+This module computes those messages by running the real role in *rounds*. In a round, the
+coordinator restarts, receives some *reports*, ticks, and then receives *replies* in any order. A
+reply, such as Fenced, is about one segment. A report is any other message, such as a view or an
+inventory, and a round has at most one from each sender and of each kind.
+
+For example, the coordinator was sent one view, and two different inventories of b1. A round has the
+view or not, and one inventory or none, which makes 2 * 3 choices. Each choice is run with each
+tick: one that suspects nobody, and one for each broker that it may suspect. If the tick suspects
+the primary b1 and the view is there, the coordinator sends Fence. The round then goes on with the
+Fenced replies in every order, and some of these orders send RecordSeal.
+
+To keep the choices few, each segment has its own `CoordinatorSlice`, which sees only what the
+messages say about that segment.
+
+It is an assumption, and not proved, that no other run of the coordinator sends more. An edited
+coordinator that remembers something from tick to tick can break it. `random_walk` tests the
+assumption, but only on a sample of runs.
+
+Events and states are numbered, and `Bits` is a set of such numbers. A node's *inbox* is the set of
+events that it can take.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -37,18 +56,36 @@ if TYPE_CHECKING:
 
 
 MOST_STATES = 3_000
-"""How many states the replies to one round may lead to."""
+"""The most states that the replies in one round may lead to. More suggest an unbounded counter."""
 MOST_TICKS = 500_000
+"""The most ticks that the rounds of one coordinator may take before the search gives up."""
 LONGEST_WALK = 16
-"""The most ticks of a random walk."""
+"""The most ticks of a random walk, and so also the most repeats of a round that can be needed."""
 FAMILIAR_FIELDS = frozenset(
     {"settings", "joined", "views", "inventories", "closings", "spared", "membership", "transfers"}
 )
-"""The coordinator's fields that rounds were designed for. Another may carry more across ticks."""
+"""The coordinator's fields that rounds were designed for.
+
+Another field may carry more from tick to tick, so the search then takes many more random walks.
+"""
 NEW_RANGES = {SplitRange: 2, MergeRanges: 1, CreateTopic: 1}
+"""How many ranges each kind of command creates."""
+
+# Each random walk draws one value from each of these tuples, so that the walks differ in kind.
+SILENCE_RATES = (0, 0, 0.5)
+"""The chance that a store's inventory never arrives, so that only its replies are heard."""
+UNREST_RATES = (0, 0.2, 0.5)
+"""The chance that a message is missing, or that another version arrives, before a tick.
+
+A walk without unrest is steady enough to outlast a grace period.
+"""
+WALK_LENGTHS = (2, 4, LONGEST_WALK)
+"""The number of ticks. Most walks are short, which is cheaper."""
+RESTARTS_PER_UNREST = 1 / 4
+"""Restarts are rarer than other unrest, because each erases what the role has built up."""
 
 
-class Surroundings(Protocol):
+class SystemInterface(Protocol):
     """What a free coordinator needs of `system.TargetSystem`."""
 
     scope: TargetScope
@@ -61,64 +98,71 @@ class Surroundings(Protocol):
 
 
 class Rounds(NamedTuple):
-    """How much of a coordinator's runs is tried."""
+    """Settings that decide how many of a coordinator's possible runs the rounds include."""
 
     is_by_segment: bool = True
     """Whether each segment is taken by itself, with only what the reports say about it."""
     repeats: int = 1
-    """How often a round is played in a row. A grace period takes several."""
+    """How often a round's reports and tick are repeated, for a role that counts ticks."""
 
 
-EFFORTS = tuple(
+ROUNDS_BY_COST = tuple(
     Rounds(is_by_segment, repeats)
     for is_by_segment in (True, False)
     for repeats in (1, 2, 3, 4, 6, 10, LONGEST_WALK)
 )
-"""From the cheapest on. The search takes the first that explains all random walks."""
+"""The settings to try, cheapest first. The search takes the first that explains all walks."""
 
 
 class UndecidedError(Exception):
     """The search cannot decide a scope with these roles. The text completes `stopped by`."""
 
 
-class Heard(NamedTuple):
-    """An event of a free coordinator: what any of several messages says about one segment."""
+class SliceEvent(NamedTuple):
+    """The arrival of a message at a free coordinator, reduced to what it says about one segment.
+
+    Several messages may say the same about the segment, and are then one event.
+    """
 
     segment: SegmentId | None
     arrival: Arrival
 
 
 class Walk(NamedTuple):
-    """The messages that a coordinator has got in one run, and those that it has sent."""
+    """One random run of a coordinator: the messages that it could receive, and those it sent."""
 
     name: Address
     heard: tuple[Arrival, ...]
     sent: tuple[Arrival, ...]
 
-    def is_explained_by(self, system: Surroundings) -> bool:
-        """Whether the rounds of a system send as much, on the same messages."""
+    def is_explained_by(self, system: SystemInterface) -> bool:
+        """Whether the rounds of `system` send all that this walk sent, given the same messages."""
         inbox = sent = 0
         for sender, to, message, _ in self.heard:
             inbox |= system.post(sender, to, message)
-        for share in system.free[self.name].shares:
-            sent |= share.sends(inbox & system.signals.events_for[share])
+        for part in system.free[self.name].slices:
+            sent |= part.sends(inbox & system.signals.events_for[part])
         return self.is_within(sent, system)
 
-    def is_within(self, sent: Bits, system: Surroundings) -> bool:
-        """Whether all that it has sent is among these events."""
-        return not any(system.post(it.sender, it.to, it.message) & ~sent for it in self.sent)
+    def is_within(self, sent: Bits, system: SystemInterface) -> bool:
+        """Whether every message that this walk sent is among the events in `sent`."""
+        return not any(
+            system.post(arrival.sender, arrival.to, arrival.message) & ~sent
+            for arrival in self.sent
+        )
 
 
 def subject_of(message: Message) -> SegmentId | None:
     """Return the segment that a message is about, if it is about one."""
+    # A message names its segment by an id, or carries the whole segment.
     subject = getattr(message, "segment_id", None) or getattr(message, "segment", None)
     subject = getattr(subject, "id", subject)
     return subject if isinstance(subject, SegmentId) else None
 
 
 def possible_segments(scope: TargetScope) -> list[SegmentId]:
-    """Return each segment that the bounds of a scope allow."""
-    ranges = 1 + sum(NEW_RANGES.get(type(each.operation), 0) for each in scope.asks)
+    """Return the id of each segment that can exist within the bounds of a scope."""
+    ranges = 1 + sum(NEW_RANGES.get(type(ask.operation), 0) for ask in scope.asks)
     return [
         SegmentId(RangeId(TOPIC, Seq(number)), Seq(seq))
         for number in range(ranges)
@@ -127,57 +171,74 @@ def possible_segments(scope: TargetScope) -> list[SegmentId]:
 
 
 class FreeCoordinator:
-    """One free coordinator, with a share of its work for each segment, or one for all."""
+    """A coordinator that may tick and restart at any time.
+
+    Its work is divided into one slice for each segment, or is one slice for all segments.
+    """
 
     def __init__(
-        self, system: Surroundings, name: Address, rounds: Rounds, watch: Callable[[], None]
+        self,
+        system: SystemInterface,
+        name: Address,
+        rounds: Rounds,
+        check_limits: Callable[[], None],
     ) -> None:
-        self.system, self.name, self.rounds, self.watch = system, name, rounds, watch
+        self.system, self.name, self.rounds, self.check_limits = system, name, rounds, check_limits
         self.ticks = system.scope.free_ticks(name)
+        """The ticks that it can have: one that suspects nobody, and one for
+        each suspected broker.
+        """
         self.crashed = crashed(system.scope.nodes[name])
+        """Its state after a crash, from which every round begins."""
         self.calls = self.ticked = 0
         self.has_new_fields = False
         """Whether a walk has ended in a state with more than the `FAMILIAR_FIELDS`."""
         self.arrivals: dict[Arrival, Bits] = {}
-        """Each message that was ever sent to it, with its events."""
+        """Each message that was ever sent to it, with the events that it is for the slices."""
         segments = possible_segments(system.scope) if rounds.is_by_segment else []
-        self.shares = [Share(self, each) for each in segments] or [Share(self, None)]
+        self.slices = [CoordinatorSlice(self, segment) for segment in segments] or [
+            CoordinatorSlice(self, None)
+        ]
 
     def events_of(self, arrival: Arrival) -> Bits:
-        """Return what a message says to each share."""
-        events = sum(share.event_of(arrival) for share in self.shares)
+        """Register a message to this coordinator, and return its events for all slices."""
+        # The slices have different events, so the sum is their union.
+        events = sum(part.event_of(arrival) for part in self.slices)
         self.arrivals[arrival] = events
         return events
 
-    def wholes_of(self, heard: Heard) -> list[Arrival]:
-        """Return the messages that say this."""
-        share = next(each for each in self.shares if each.segment == heard.segment)
-        event = self.system.signals.event(share, heard)
+    def originals_of(self, reduced: SliceEvent) -> list[Arrival]:
+        """Return the complete messages that were reduced to this event of a slice."""
+        part = next(each for each in self.slices if each.segment == reduced.segment)
+        event = self.system.signals.event(part, reduced)
         return [arrival for arrival, events in self.arrivals.items() if events & event]
 
     def random_walk(self, sent: Bits, random: "Random") -> Walk:
-        """Run the role from its first state, on some of the messages in a state of the search."""
-        self.watch()
-        slots: dict[Hashable, list[Arrival]] = {}
+        """Run the real role from its initial state, on random inputs from the messages in `sent`.
+
+        Unlike a round, a walk has many ticks, gets complete messages, and may restart anywhere.
+        """
+        self.check_limits()
+        groups: dict[Hashable, list[Arrival]] = {}
         for arrival, events in self.arrivals.items():
             if not events & ~sent:
-                slots.setdefault(_slot_of(arrival), []).append(arrival)
-        # In some walks, nodes never report, and only their replies arrive.
-        silence = random.choice((0, 0, 0.5))
+                groups.setdefault(_group_of(arrival), []).append(arrival)
+        silence = random.choice(SILENCE_RATES)
         audible = [
             arrivals
-            for arrivals in slots.values()
+            for arrivals in groups.values()
             if not isinstance(arrivals[0].message, Inventory) or random.random() >= silence
         ]
-        usual = [random.choice(each) for each in audible]
-        others = [random.choice(each) for each in audible]
+        # Of each group of messages, the walk mostly gets one version, and sometimes a second.
+        usual = [random.choice(versions) for versions in audible]
+        others = [random.choice(versions) for versions in audible]
         node, sends = self.system.scope.nodes[self.name], []
         for event in self._random_events(usual, others, random):
             try:
                 node, more = take_step(self.system.scope.wiring, node, Offer(event, None))
             except Exception as error:
-                said = f"{type(error).__name__} in a random run of {self.name}"
-                raise UndecidedError(said) from error
+                reason = f"{type(error).__name__} in a random run of {self.name}"
+                raise UndecidedError(reason) from error
             self.require_nothing_durable(node)
             sends += [Arrival(self.name, to, message, is_repeated=True) for to, message in more]
         self.has_new_fields |= not FAMILIAR_FIELDS.issuperset(each.name for each in fields(node))
@@ -186,18 +247,21 @@ class FreeCoordinator:
     def _random_events(
         self, usual: Sequence[Arrival], others: Sequence[Arrival], random: "Random"
     ) -> Iterator[Arrival | Fire | Restart]:
-        """Yield the events of a walk: messages in a random order, a tick, and so on."""
-        # Some walks are steady, to outlast a grace period. In others, all changes at each tick.
-        unrest = random.choice((0, 0.2, 0.5))
+        """Yield the events of a walk: some messages in a random order, then a tick, and so on.
+
+        Before each tick, most of the `usual` messages arrive, and a few of the `others`.
+        """
+        unrest = random.choice(UNREST_RATES)
+        # In a third of the walks, the suspected broker is drawn again for every tick.
         tick_changes = random.choice((unrest, unrest, 1))
         tick = random.choice(self.ticks)
         # A role may act on a restart only some ticks later, when a round has long ended.
         if random.randrange(2):
             yield Restart(self.name)
-        for _ in range(random.choice((2, 4, LONGEST_WALK))):
+        for _ in range(random.choice(WALK_LENGTHS)):
             heard: list[Arrival | Restart] = [each for each in usual if random.random() >= unrest]
             heard += [each for each in others if random.random() < unrest]
-            if random.random() < unrest / 4:
+            if random.random() < unrest * RESTARTS_PER_UNREST:
                 heard.append(Restart(self.name))
             random.shuffle(heard)
             yield from heard
@@ -205,51 +269,67 @@ class FreeCoordinator:
             yield tick
 
     def require_nothing_durable(self, node: Node) -> None:
-        """Raise UndecidedError unless a restart takes this state back to the first."""
+        """Raise UndecidedError if any of this state would survive a restart.
+
+        Rounds all begin in the same state, which is only right if a restart erases everything.
+        """
         if node.DURABLE and crashed(node) != self.crashed:
             raise UndecidedError(f"durable state in {self.name}, whose ticks the scope has to list")
 
 
-def _slot_of(arrival: Arrival) -> tuple[Address, str, SegmentId | None]:
+def _group_of(arrival: Arrival) -> tuple[Address, str, SegmentId | None]:
+    """Return a message's sender, kind and segment. Messages that share these are alternatives."""
     return arrival.sender, type(arrival.message).__name__, subject_of(arrival.message)
 
 
-Reports = tuple[int, ...]
-Way = tuple[int | Fire, ...]
-"""Ticks, and the numbers of events."""
+EventNumbers = tuple[int, ...]
+EventPath = tuple[int | Fire, ...]
+"""The inputs of a run, in their order: ticks, and the numbers of events."""
 
 
-class _Masked(NamedTuple):
-    """A report, with a stand-in for each line of an inventory."""
+class _MaskedReport(NamedTuple):
+    """A report in which each copy's entry of an inventory is replaced by a stand-in.
+
+    The stand-ins log which fields the coordinator reads (see `read_cache`).
+    """
 
     arrival: Arrival
     shape: int
-    """The number of an event that differs only within these lines."""
-    lines: tuple[CopyReport, ...] = ()
+    """A number that is the same for all reports that differ only within these entries."""
+    entries: tuple[CopyReport, ...] = ()
+    """The real entries, in the order of `stand_ins`."""
     stand_ins: tuple[StandIn, ...] = ()
 
 
-class Share:
-    """What a free coordinator can send about one segment, or about all."""
+class CoordinatorSlice:
+    """Computes what a free coordinator can send about one segment, or about all if that is None.
 
-    def __init__(self, whole: FreeCoordinator, segment: SegmentId | None) -> None:
-        self.whole, self.segment, self.system = whole, segment, whole.system
+    The search treats each slice as a stateless node.
+    """
+
+    def __init__(self, coordinator: FreeCoordinator, segment: SegmentId | None) -> None:
+        self.coordinator, self.segment, self.system = coordinator, segment, coordinator.system
         self._views: dict[Hashable, Arrival] = {}
+        """The first view with each `_view_key`, which stands for all later ones with that key."""
         self._states: list[Node] = []
         self._numbers: dict[Node, int] = {}
         self._shapes: dict[Hashable, int] = {}
         self._by_reads = ReadCache[tuple[Bits, Bits]]()
-        self._masked = cache(self._mask)
-        self._informed_masked = cache(self._inform_masked)
+        # Many rounds begin alike, and many inboxes have the same rounds, so each stage is cached.
+        self._masked_report = cache(self._mask_report)
+        self._state_after_masked_reports = cache(self._receive_masked_reports)
         self.sends = cache(self._sends)
-        self._informed = cache(self._inform)
-        self._posted = cache(self._post)
-        self._all_rounds = cache(self._play_all_rounds)
-        self._replied = cache(self._reply)
-        self._all_replies = cache(self._hear_all_replies)
+        self._state_after_reports = cache(self._receive_reports)
+        self._events_of_send = cache(self._post_if_relevant)
+        self._results_of_rounds = cache(self._play_all_rounds)
+        self._state_after_reply = cache(self._receive_reply)
+        self._sends_after_replies = cache(self._hear_all_replies)
 
     def event_of(self, arrival: Arrival) -> Bits:
-        """Return the event that a message is for this share, if it is one."""
+        """Reduce a message to what it says about this slice's segment, and return that event.
+
+        Return the empty set for a message about another segment.
+        """
         message, segment = arrival.message, self.segment
         if not self._is_about(message):
             return 0
@@ -257,85 +337,116 @@ class Share:
             copies = Map(pair for pair in message.copies.items() if pair[0] == segment)
             arrival = arrival._replace(message=replace(message, copies=copies))
         elif segment is not None and isinstance(message, View):
-            gist = self._gist(arrival, message.topic, segment)
-            arrival = self._views.setdefault((arrival.sender, message.spared, gist), arrival)
-        return self.system.signals.event(self, Heard(segment, arrival))
+            key = self._view_key(arrival, message.topic, segment)
+            arrival = self._views.setdefault((arrival.sender, message.spared, key), arrival)
+        return self.system.signals.event(self, SliceEvent(segment, arrival))
 
     def _is_about(self, message: Message) -> bool:
+        """Whether a message concerns this slice. One that names no segment concerns every slice."""
         return self.segment is None or subject_of(message) in (None, self.segment)
 
-    def _gist(self, arrival: Arrival, topic: Topic, segment: SegmentId) -> Hashable:
-        """Return what a view says about a segment.
+    def _view_key(self, arrival: Arrival, topic: Topic, segment: SegmentId) -> Hashable:
+        """Return what a view says about a segment. Views with the same key count as one.
 
-        Retention also looks at later segments. So this has what the role does on the view alone.
+        Retention also depends on later segments. So the key includes what the role sends about this
+        segment and later ones, if it ticks with nothing but this view.
         """
         listed, range_id = topic.segment(segment), segment.range_id
         if listed is None:
             return topic.has_expired(segment)
         wiring = self.system.scope.wiring
         try:
-            informed, _ = take_step(wiring, self._informed(())[0], Offer(arrival, None))
-            _, sends = take_step(wiring, informed, Offer(self.whole.ticks[0], None))
-            later = tuple(it for _, it in sends if (key := subject_of(it)) and key >= segment)
+            informed, _ = take_step(wiring, self._state_after_reports(())[0], Offer(arrival, None))
+            _, sends = take_step(wiring, informed, Offer(self.coordinator.ticks[0], None))
+            later = tuple(
+                message
+                for _, message in sends
+                if (subject := subject_of(message)) and subject >= segment
+            )
         except Exception:  # noqa: BLE001 - a round on this very view raises it again
             return arrival
         return listed, range_id in topic.metadata.ranges, topic.is_active(range_id), later
 
     def _sends(self, inbox: Bits) -> Bits:
+        """Return all messages that any round sends, given the reports and replies in `inbox`."""
         if inbox.bit_count() > MOST_IN_AN_INBOX:
             values = self.system.signals.values
-            raise EndlessError(self.whole.name, [values[it].arrival for it in members(inbox)])
-        slots, replies = self._sorted(inbox)
-        whole = self.whole
-        due = prod(len(slot) + 1 for slot in slots) * len(whole.ticks) * whole.rounds.repeats
-        if max(due, whole.ticked) > MOST_TICKS:
-            raise UndecidedError(f"too many different rounds of {whole.name}")
-        sends, states = self._all_rounds((), slots)
+            raise EndlessError(
+                self.coordinator.name, [values[event].arrival for event in members(inbox)]
+            )
+        groups, replies = self._reports_and_replies(inbox)
+        coordinator = self.coordinator
+        # A round takes one report from each group, or none.
+        ticks_needed = (
+            prod(len(group) + 1 for group in groups)
+            * len(coordinator.ticks)
+            * coordinator.rounds.repeats
+        )
+        if max(ticks_needed, coordinator.ticked) > MOST_TICKS:
+            raise UndecidedError(f"too many different rounds of {coordinator.name}")
+        sends, states = self._results_of_rounds((), groups)
         for state in members(states):
-            sends |= self._all_replies(state, replies)
+            sends |= self._sends_after_replies(state, replies)
         return sends
 
-    def way_to(self, inbox: Bits, wanted: Bits) -> tuple[Bits, Sequence[Heard | Fire | Restart]]:
-        """Return the events that it needs to send a message, and all that it does for that."""
-        slots, replies = self._sorted(inbox)
-        choices = product(*((None, *slot) for slot in slots))
-        for reports in sorted((tuple(filter(None, each)) for each in choices), key=len):
-            sends, states = self._all_rounds(reports, ())
-            if any(self._all_replies(it, replies) & wanted for it in members(states)) or (
-                sends & wanted
-            ):
-                way = next(it for it, sent in self._ways(reports, replies) if sent & wanted)
+    def run_that_sends(
+        self, inbox: Bits, wanted: Bits
+    ) -> tuple[Bits, Sequence[SliceEvent | Fire | Restart]]:
+        """Find a round with the fewest reports that sends the message `wanted`.
+
+        Return the part of `inbox` that the round uses, and the round's events in their order.
+        """
+        groups, replies = self._reports_and_replies(inbox)
+        choices = product(*((None, *group) for group in groups))
+        # The filter drops None. It drops no report, since event 0 is the system's `failure`.
+        for reports in sorted((tuple(filter(None, choice)) for choice in choices), key=len):
+            sends, states = self._results_of_rounds(reports, ())
+            after_replies = (self._sends_after_replies(state, replies) for state in members(states))
+            if any(sent & wanted for sent in after_replies) or sends & wanted:
+                path = next(path for path, sent in self._paths(reports, replies) if sent & wanted)
                 values = self.system.signals.values
-                events = [values[each] if isinstance(each, int) else each for each in way]
-                needed = sum({1 << each for each in way if isinstance(each, int)})
-                return needed, [Restart(self.whole.name), *events]
-        raise InternalError(f"no round of {self.whole.name} explains one of its messages")
+                events = [values[step] if isinstance(step, int) else step for step in path]
+                needed = sum({1 << step for step in path if isinstance(step, int)})
+                return needed, [Restart(self.coordinator.name), *events]
+        raise InternalError(f"no round of {self.coordinator.name} explains one of its messages")
 
-    def _ways(self, reports: Reports, replies: Reports) -> Iterator[tuple[Way, Bits]]:
-        for way, sends, state in self._rounds(reports):
-            yield way, sends
+    def _paths(
+        self, reports: EventNumbers, replies: EventNumbers
+    ) -> Iterator[tuple[EventPath, Bits]]:
+        """Yield the inputs of each round on these reports, with messages that those inputs cause.
+
+        Each round comes first without any reply, and then with each series of replies that sends.
+        """
+        for path, sends, state in self._rounds(reports):
+            yield path, sends
             for more, sent in self._replies(state, replies):
-                yield (*way, *more), sent
+                yield (*path, *more), sent
 
-    def _sorted(self, inbox: Bits) -> tuple[tuple[Reports, ...], Reports]:
-        """Return the reports of each node and kind, and the replies."""
-        slots: dict[tuple[Address, str], list[int]] = {}
+    def _reports_and_replies(self, inbox: Bits) -> tuple[tuple[EventNumbers, ...], EventNumbers]:
+        """Split an inbox into the reports, grouped by sender and kind, and the replies."""
+        groups: dict[tuple[Address, str], list[int]] = {}
         replies = []
         for event in members(inbox):
-            sender, kind, subject = _slot_of(self.system.signals.values[event].arrival)
+            sender, kind, subject = _group_of(self.system.signals.values[event].arrival)
             if subject is None:
-                slots.setdefault((sender, kind), []).append(event)
+                groups.setdefault((sender, kind), []).append(event)
             else:
                 replies.append(event)
-        return tuple(tuple(slots[key]) for key in sorted(slots, reverse=True)), tuple(replies)
+        return tuple(tuple(groups[key]) for key in sorted(groups, reverse=True)), tuple(replies)
 
-    def _play_all_rounds(self, chosen: Reports, slots: tuple[Reports, ...]) -> tuple[Bits, Bits]:
-        """Return the messages and the last states of the rounds that begin with these reports."""
-        if slots:
-            choices = (chosen, *((*chosen, each) for each in slots[0]))
-            results = [self._all_rounds(each, slots[1:]) for each in choices]
+    def _play_all_rounds(
+        self, chosen: EventNumbers, groups: tuple[EventNumbers, ...]
+    ) -> tuple[Bits, Bits]:
+        """Run all rounds that have the `chosen` reports, and at most one from each of `groups`.
+
+        Return all messages that the rounds send up to their ticks, and the states after the ticks.
+        """
+        if groups:
+            choices = (chosen, *((*chosen, choice) for choice in groups[0]))
+            results = [self._results_of_rounds(choice, groups[1:]) for choice in choices]
         else:
             results = self._masked_rounds(chosen)
+        # The cache by reads cannot be used, so run the rounds on the real reports.
         if not results:
             results = [(sent, 1 << state) for _, sent, state in self._rounds(chosen)]
         sends = states = 0
@@ -344,131 +455,162 @@ class Share:
             states |= reached
         return sends, states
 
-    def _masked_rounds(self, reports: Reports) -> list[tuple[Bits, Bits]]:
-        """Return the result of each tick, or nothing if the role does not work on stand-ins.
+    def _masked_rounds(self, reports: EventNumbers) -> list[tuple[Bits, Bits]]:
+        """Return the messages and the next state for each tick after these reports, from a cache.
 
-        A tick reads few fields of the inventories, so most rounds need not be played.
+        A tick reads few fields of the inventories, so it runs only if no earlier tick has read the
+        same values. The result is empty if that cache cannot be used.
         """
-        if self.whole.rounds.repeats > 1 or self.whole.crashed.DURABLE:
+        # The cache covers a single tick, and does not test for durable state after each report.
+        if self.coordinator.rounds.repeats > 1 or self.coordinator.crashed.DURABLE:
             return []
-        masked = [self._masked(each) for each in reports]
+        masked = [self._masked_report(report) for report in reports]
         if not self._by_reads.is_usable:
             return []
-        shapes = tuple([each.shape for each in masked])
-        lines = [line for each in masked for line in each.lines]
+        shapes = tuple([report.shape for report in masked])
+        entries = [entry for report in masked for entry in report.entries]
         results = []
-        for number, tick in enumerate(self.whole.ticks):
-            result = self._by_reads.find((shapes, number), lines)
+        for number, tick in enumerate(self.coordinator.ticks):
+            result = self._by_reads.find((shapes, number), entries)
             if result is None:
-                stand_ins = [stand_in for each in masked for stand_in in each.stand_ins]
-                play = partial(self._tick, *self._informed_masked(reports), tick)
+                stand_ins = [stand_in for report in masked for stand_in in report.stand_ins]
+                play = partial(self._tick, *self._state_after_masked_reports(reports), tick)
                 result = self._by_reads.call((shapes, number), stand_ins, play)
+            # A stand-in may have caused the failure, so let the real reports decide.
             if result is None or result[0] & self.system.failure:
                 return []
             results.append(result)
         return results
 
-    def _mask(self, event: int) -> _Masked:
+    def _mask_report(self, event: int) -> _MaskedReport:
+        """Put stand-ins into the report with this number, if it is an inventory."""
         arrival = self.system.signals.values[event].arrival
         inventory = arrival.message
         if not isinstance(inventory, Inventory):
-            return _Masked(arrival, event)
+            return _MaskedReport(arrival, event)
         keys = sorted(inventory.copies)
-        lines = tuple(inventory.copies[key] for key in keys)
-        stand_ins = tuple(StandIn(line, self._by_reads) for line in lines)
+        entries = tuple(inventory.copies[key] for key in keys)
+        stand_ins = tuple(StandIn(entry, self._by_reads) for entry in entries)
         copies: Any = Map(zip(keys, stand_ins, strict=True))
-        rest = arrival.sender, replace(inventory, copies=Map()), *keys
+        shape = arrival.sender, replace(inventory, copies=Map()), *keys
         masked = arrival._replace(message=replace(inventory, copies=copies))
-        return _Masked(masked, self._shapes.setdefault(rest, event), lines, stand_ins)
+        return _MaskedReport(masked, self._shapes.setdefault(shape, event), entries, stand_ins)
 
-    def _inform_masked(self, reports: Reports) -> tuple[Node, Bits]:
+    def _receive_masked_reports(self, reports: EventNumbers) -> tuple[Node, Bits]:
+        """Like `_receive_reports`, but the role gets the inventories with stand-ins in them."""
         if not reports:
-            return self._informed(())
-        node, sends = self._informed_masked(reports[:-1])
-        node, sent = self._step(node, self._masked(reports[-1]).arrival)
+            return self._state_after_reports(())
+        node, sends = self._state_after_masked_reports(reports[:-1])
+        node, sent = self._step(node, self._masked_report(reports[-1]).arrival)
         return node, sends | sent
 
     def _tick(self, node: Node, sends: Bits, tick: Fire) -> tuple[Bits, Bits]:
-        self.whole.watch()
-        self.whole.ticked += 1
+        """Run one tick. Return `sends` plus the tick's messages, and the next state as a set."""
+        self.coordinator.check_limits()
+        self.coordinator.ticked += 1
         node, sent = self._step(node, tick)
         return sends | sent, 1 << self._number(node)
 
-    def _rounds(self, reports: Reports) -> Iterator[tuple[Way, Bits, int]]:
-        """Yield each way to play rounds on these reports, what it sends, and its last state."""
-        self.whole.watch()
-        for tick in self.whole.ticks:
-            node, sends = self._informed(reports)
-            way: Way = (*reports, tick)
-            seen = [self._informed(())[0]]
-            for count in range(1, self.whole.rounds.repeats + 1):
-                for event in way[-1:] if count == 1 else way:
+    def _rounds(self, reports: EventNumbers) -> Iterator[tuple[EventPath, Bits, int]]:
+        """Run the round on these reports with each possible tick, up to `repeats` times in a row.
+
+        After each tick, yield the inputs so far, the messages sent so far, and the state's number.
+        """
+        self.coordinator.check_limits()
+        for tick in self.coordinator.ticks:
+            node, sends = self._state_after_reports(reports)
+            path: EventPath = (*reports, tick)
+            seen = [self._state_after_reports(())[0]]
+            for count in range(1, self.coordinator.rounds.repeats + 1):
+                # The first time, `node` has received the reports already, and only ticks.
+                for event in path[-1:] if count == 1 else path:
                     node, sent = self._step(node, event)
                     sends |= sent
-                self.whole.ticked += 1
-                yield way * count, sends, self._number(node)
+                self.coordinator.ticked += 1
+                yield path * count, sends, self._number(node)
+                # From a state that it has had before, the role would only repeat itself.
                 if node in seen:
                     break
                 seen.append(node)
 
-    def _inform(self, reports: Reports) -> tuple[Node, Bits]:
+    def _receive_reports(self, reports: EventNumbers) -> tuple[Node, Bits]:
+        """Return the role's state after a restart and these reports, and what
+        it has sent so far.
+        """
         if not reports:
-            return self._step(self.whole.crashed, Restart(self.whole.name))
-        node, sends = self._informed(reports[:-1])
+            return self._step(self.coordinator.crashed, Restart(self.coordinator.name))
+        node, sends = self._state_after_reports(reports[:-1])
         node, sent = self._step(node, reports[-1])
-        self.whole.require_nothing_durable(node)  # it may restart before its next tick
+        self.coordinator.require_nothing_durable(node)  # it may restart before its next tick
         return node, sends | sent
 
-    def _hear_all_replies(self, state: int, replies: Reports) -> Bits:
+    def _hear_all_replies(self, state: int, replies: EventNumbers) -> Bits:
+        """Return all that the role can send from a state, if it gets these replies in any order."""
         sends = 0
         for _, sent in self._replies(state, replies):
             sends |= sent
         return sends
 
-    def _replies(self, start: int, replies: Reports) -> Iterator[tuple[Way, Bits]]:
-        """Yield each step on a reply that sends something, with the replies that lead to it."""
-        self.whole.watch()
-        ways: dict[int, Way] = {start: ()}
+    def _replies(self, start: int, replies: EventNumbers) -> Iterator[tuple[EventPath, Bits]]:
+        """Search breadth first through the states that these replies lead to, in any order.
+
+        For each step that sends something, yield the replies up to that step, and what it sends.
+        """
+        self.coordinator.check_limits()
+        paths: dict[int, EventPath] = {start: ()}
         queue = [start]
         for state in queue:
             for reply in replies:
-                after, sent = self._replied(state, reply)
+                after, sent = self._state_after_reply(state, reply)
                 if sent:
-                    yield (*ways[state], reply), sent
-                if after not in ways:
-                    ways[after] = (*ways[state], reply)
+                    yield (*paths[state], reply), sent
+                if after not in paths:
+                    paths[after] = (*paths[state], reply)
                     queue.append(after)
             if len(queue) > MOST_STATES:
-                raise EndlessError(self.whole.name, [self._states[each] for each in queue])
+                raise EndlessError(self.coordinator.name, [self._states[each] for each in queue])
 
-    def _reply(self, state: int, reply: int) -> tuple[int, Bits]:
+    def _receive_reply(self, state: int, reply: int) -> tuple[int, Bits]:
+        """Return the number of the role's state after one reply, and the messages that it sends."""
         node, sent = self._step(self._states[state], reply)
         return self._number(node), sent
 
     def _number(self, node: Node) -> int:
+        """Return the number of a state of the role. A new state gets the next number."""
         number = self._numbers.setdefault(node, len(self._states))
         if number == len(self._states):
-            self.whole.require_nothing_durable(node)
+            self.coordinator.require_nothing_durable(node)
             self._states.append(node)
         return number
 
     def _step(self, node: Node, event: int | Arrival | Fire | Restart) -> tuple[Node, Bits]:
-        system, name = self.system, self.whole.name
+        """Run the real role on one event, or its number. Return the next state and the messages.
+
+        If the role fails, the step sends the system's marker `failure` instead.
+        """
+        system, name = self.system, self.coordinator.name
         happening = system.signals.values[event].arrival if isinstance(event, int) else event
-        self.whole.calls += 1
+        self.coordinator.calls += 1
         try:
             after, sends = take_step(system.scope.wiring, node, Offer(happening, None))
             sent = 0
             for send in sends:
-                sent |= self._posted(send)
+                sent |= self._events_of_send(send)
         except (KeyboardInterrupt, MemoryError):
             raise
-        except (Exception, SystemExit):  # noqa: BLE001 - see `TargetSystem.failure`
+        except (Exception, SystemExit):  # noqa: BLE001 - the replay reports the error
             return node, system.failure
-        except BaseException as error:  # an endless loop, which is not run again
+        except BaseException as error:  # a role was stopped in an endless loop: do not replay it
             raise model_error_from(name, error) from error
         return (after, sent) if isinstance(after, type(node)) else (node, system.failure)
 
-    def _post(self, send: Send) -> Bits:
+    def _post_if_relevant(self, send: Send) -> Bits:
+        """Return the events for a message that the role sends, unless it is for another slice.
+
+        This slice has seen only a part of the reports, so what the role sends about other segments
+        may be wrong here.
+        """
         to, message = send
-        return self.system.post(self.whole.name, to, message) if self._is_about(message) else 0
+        return (
+            self.system.post(self.coordinator.name, to, message) if self._is_about(message) else 0
+        )

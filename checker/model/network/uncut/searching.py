@@ -1,7 +1,35 @@
-"""The search of an uncut scope: the fastest way first, and a slower one where that cannot decide.
+"""Runs the covering search on one scope, with the fastest method that can decide it.
 
-`holds` needs a finished search whose assumptions have passed their checks. `broken` and a reached
-goal need a run of the plain model.
+The core of the search (`search.covering`) misses no state. To be fast enough, the first `Attempt`
+adds shortcuts. If one of them fails, the search starts again without it, much as in abstraction
+refinement. The shortcuts are of three kinds.
+
+Over-approximations add runs that cannot happen, so they can raise a false alarm but hide nothing:
+
+- The *wide* search merges similar states, and the *loose* search merges more (`phases`).
+
+Some assumptions are checked at each use, by stand-ins that notice a read (`excerpts`):
+
+- In a *slim* search, a segment's invariants read only its own copies and the latest metadata
+  (`judging`), and a frontend does not read its cached views after its last produce (`system`).
+- A coordinator's tick does not depend on fields of the reports that it does not read
+  (`read_cache`).
+
+Two assumptions are only tested, so a bug can escape through them:
+
+- In a slim search, histories that differ only in the order of events get the same verdicts. The
+  test is complete in small scopes, and a sample in large ones (`ghost_classes`).
+- A *free* coordinator, which may tick and restart at any time, sends only what it sends in simple
+  rounds. The test is always a sample, of random walks (`rounds`).
+
+Liveness, and the invariants that depend on the order of faults and requests, are not searched at
+all. They are checked on a sample of runs (`dead_ends`).
+
+For example, the loose search finds a state in which a record is lost. An exact search then looks
+for a real run with the same history. If it finds one, that run is replayed on the scope's *plain
+model*, which takes no shortcut, and the verdict is `broken`. If it finds none, the scope is
+searched again with the wide search, and then if necessary with the exact one. The verdict `holds`
+needs a finished search without any alarm, whose assumptions have passed their tests.
 """
 
 from collections import Counter
@@ -16,13 +44,18 @@ from malachi_model.checker.model.network.ghosts import SAFETY, Invariants, Judge
 from malachi_model.checker.model.network.goals import conditions_of
 from malachi_model.checker.model.network.plain_scope import TargetScope
 from malachi_model.checker.model.network.scope_runs import played
-from malachi_model.checker.model.network.uncut.dead_ends import ServiceSample
+from malachi_model.checker.model.network.uncut.dead_ends import LivenessSample
 from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
 from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, LooseGhosts
-from malachi_model.checker.model.network.uncut.judging import GoalFinder, Spot, StateJudge
+from malachi_model.checker.model.network.uncut.judging import GoalFinder, Selection, StateChecker
 from malachi_model.checker.model.network.uncut.replaying import Replay, Replayer
-from malachi_model.checker.model.network.uncut.rounds import EFFORTS, Rounds, UndecidedError, Walk
-from malachi_model.checker.model.network.uncut.system import Local, TargetSystem
+from malachi_model.checker.model.network.uncut.rounds import (
+    ROUNDS_BY_COST,
+    Rounds,
+    UndecidedError,
+    Walk,
+)
+from malachi_model.checker.model.network.uncut.system import NodeState, TargetSystem
 from malachi_model.checker.search.covering.search import Graph, Search, State, node_sets
 from malachi_model.checker.search.covering.system import EndlessError
 from malachi_model.checker.search.covering.witnesses import witness
@@ -51,41 +84,49 @@ ENGINE = "covering"
 LIVENESS_GOAL = "liveness is required in one of the `service_samples`"
 """It is missed if each sampled state has had more faults than the protocol tolerates."""
 WALKS = 60
-"""How many random walks of each free coordinator test its rounds."""
+"""How many random walks test that a free coordinator sends only what it sends in rounds."""
 WALKS_WITH_NEW_FIELDS = 1_000
-"""The same for a coordinator that remembers something new, and so may not work in rounds."""
-EARLY_AUDIT = 1_000
-"""After so many states they also do so, so that a long search begins again early if it must."""
+"""The number of walks for a coordinator with a new field, which rounds may not account for."""
+EARLY_TEST_OF_ROUNDS = 1_000
+"""The walks also run after this many states, so that a long search restarts early if it must."""
 MOST_TRIES = 8
-"""How many wide states are followed up for a breach, or for one goal."""
+"""For how many histories, and how many states of each, the search tries to construct a real run.
+
+The limit applies to violations, and to each goal. Beyond it, a stricter method takes over.
+"""
 MOST_STATES_ALONG = 2_000
-"""How far an exact search follows up one wide state."""
+"""How many states an exact search may visit to confirm one state of a wide search."""
 
 
 class Method(NamedTuple):
-    """The short cuts that a search takes."""
+    """The shortcuts that one attempt takes. The module's docstring explains them."""
 
     is_wide: bool = True
+    """Whether to merge similar states, which adds runs that cannot happen."""
     is_slim: bool = True
+    """Whether to leave out values that today's roles and invariants do not read."""
     rounds: Rounds = Rounds()
     is_loose: bool = False
-    """Whether a wide search is wider still: see `phases.TargetPhase`."""
+    """Whether a wide search merges still more: see `phases.TargetPhase`."""
 
 
 class _RetryError(Exception):
-    """A short cut does not work with these roles or judges."""
+    """A shortcut does not work with these roles or invariants. `method` is the one to try next."""
 
     def __init__(self, method: Method) -> None:
         self.method = method
 
 
 class _LimitError(Exception):
-    """The caller's limit is reached. The text is its name."""
+    """The caller's limit, such as on time or states, is reached. The text is the limit's name."""
 
 
 def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
-    """Search the model of an uncut scope, for those invariants and goals that it still has."""
-    # Nothing is known of what a user's invariant reads.
+    """Search a scope with a lossy network, for the invariants and goals that `model` has.
+
+    Each failed shortcut starts a new attempt, until one gives a verdict or reaches a limit.
+    """
+    # A user's own invariant may read anything, so it gets no slim search.
     method = Method(is_slim=scope.judges.invariants == SAFETY, is_loose=True)
     while True:
         attempt = Attempt(scope, model, limits, method)
@@ -102,6 +143,7 @@ def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
         except _LimitError as error:
             return attempt.report(None, str(error))
         except MemoryError:
+            # Writing the report needs some memory too.
             attempt.search.queue.clear()
             return attempt.report(None, "memory")
 
@@ -113,82 +155,107 @@ class Attempt:
         self.scope, self.model, self.limits, self.method = scope, model, limits, method
         laws: list[Law | StepLaw] = [*model.laws, *model.step_laws]
         self.laws = {law.name: law for law in laws}
-        if strange := self.laws.keys() - _names_of(scope.judges.invariants):
-            raise ModelError(f"{model.name}: the covering search cannot check {min(strange)}")
+        if unknown := self.laws.keys() - _names_of(scope.judges.invariants):
+            raise ModelError(f"{model.name}: the covering search cannot check {min(unknown)}")
+        # The user may have selected some invariants, and only those are in the model.
         kinds = astuple(scope.judges.invariants)
-        kept = (tuple(it for it in kind if it.__name__ in self.laws) for kind in kinds)
+        kept = (tuple(each for each in kind if each.__name__ in self.laws) for kind in kinds)
         judges = Judges(scope.layout, Invariants(*kept), scope.judges.suspected, scope.judges.now)
         self.system = system = TargetSystem(
-            scope, method.rounds, self._watch, is_slim=method.is_slim
+            scope, method.rounds, self._check_limits, is_slim=method.is_slim
         )
-        self.nodes = node_sets(system, self._watch)
+        self.nodes = node_sets(system, self._check_limits)
         conditions = [each for goal in model.goals for each in conditions_of(goal)]
         self.ghosts = GhostClasses(system, judges, conditions, is_slim=method.is_slim)
-        self.judge = StateJudge(self.ghosts, self.nodes)
+        self.checker = StateChecker(self.ghosts, self.nodes)
         self.exact = Graph(system, self.nodes, self.ghosts)
+        """The graph without over-approximation, in which real runs are constructed."""
         ghosts = LooseGhosts(self.ghosts) if method.is_loose else self.ghosts
         self.search = Search(Graph(system, self.nodes, ghosts, is_wide=method.is_wide))
         self.replayer = Replayer(model, system, judges)
-        self.unreached = {it: GoalFinder(self.judge, conditions_of(it)) for it in model.goals}
+        self.unreached = {
+            goal: GoalFinder(self.checker, conditions_of(goal)) for goal in model.goals
+        }
         self.notes: list[str] = []
         self._walks: dict[str, int] = {}
-        """For each free coordinator, how many random walks have last tested its rounds."""
+        """For each free coordinator, the number of random walks in the latest
+        test of its rounds.
+        """
         self._is_liveness_untested = False
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
-        """For each goal, and for a breach, the ghosts at which a run to it was looked for."""
+        """For each goal, the ghosts (histories) for which a real run was sought.
+
+        The key None is for violations, so it is present as soon as the search has raised an alarm.
+        """
 
     def run(self) -> Trace | None:
-        """Search, check what that has assumed, and return a counterexample if there is one."""
+        """Search, test the shortcuts' assumptions, and return a counterexample if there is one.
+
+        If this method cannot decide the scope, this raises an error that `search_uncut` handles.
+        """
         visited = []
         for state in self.search:
-            self._watch()
+            self._check_limits()
             visited.append(state)
-            if len(visited) == EARLY_AUDIT:
-                with suppress(UndecidedError):  # the search may still find a breach
-                    self._audit_rounds(visited)
-            if self.judge.breach_in(state) is not None:
+            if len(visited) == EARLY_TEST_OF_ROUNDS:
+                with suppress(UndecidedError):  # the search may still find a violation
+                    self._test_rounds(visited)
+            if self.checker.violation_in(state) is not None:
                 if (trace := self._counterexample(state)) is not None:
                     return trace
                 if len(self._tried[None]) == MOST_TRIES:
                     break
             else:
                 self._look_for_goals(state)
+        # An alarm that no real run confirmed may still be real, so this attempt proves nothing.
         if None in self._tried:
             self._retry_more_exactly()
-        self._audit_rounds(visited)
+        self._test_rounds(visited)
         for name, walks in self._walks.items():
             self.notes.append(
                 f"{name} sends no more than in rounds, on a sample of {walks:,} random runs"
             )
+        # A goal that was seen, but not confirmed, may be reachable by a run that was not tried.
         if any(goal in self._tried for goal in self.unreached):
             self._retry_more_exactly()
         if self.method.is_slim:
             extent = "all their steps" if self.ghosts.audit() else "a sample of their steps"
             self.notes.append(f"the invariant checkers treat merged histories alike, on {extent}")
         self.system.tripwire.require_intact()
-        return self._judge_runs()
+        return self._check_sampled_runs()
 
     def _runs_to(
-        self, sought: Goal | None, find: Callable[[State], Spot | None], state: State
+        self, sought: Goal | None, find: Callable[[State], Selection | None], state: State
     ) -> Iterator[Replay]:
-        """Yield plain runs that should end in what was found in a state."""
+        """Yield replayed runs that may confirm what `find` has found in a state of the search.
+
+        `sought` is the goal, or None for a violation. Each history is tried only once.
+        """
         tried = self._tried.setdefault(sought, set())
         if state.ghost in tried or len(tried) == MOST_TRIES:
             return
         tried.add(state.ghost)
-        along = Search(self.exact, self.ghosts.like(state.past))
+        # A state of a wide search may have no real run. So an exact search follows the same
+        # histories, and looks for states in which `find` succeeds too.
+        along = Search(self.exact, self.ghosts.similar_to(state.ghosts_on_path))
         states = islice(along, MOST_STATES_ALONG) if self.method.is_wide else [state]
-        found = ((each, spot) for each in states if (spot := find(each)) is not None)
-        for each, spot in islice(found, MOST_TRIES):
-            yield self.replayer.play(witness(self.exact, each, *spot))
+        found = (
+            (candidate, selection)
+            for candidate in states
+            if (selection := find(candidate)) is not None
+        )
+        for candidate, selection in islice(found, MOST_TRIES):
+            yield self.replayer.play(witness(self.exact, candidate, *selection))
 
     def _look_for_goals(self, state: State) -> None:
+        """Remove from `unreached` each goal that this state shows and a real run confirms."""
         for goal, finder in list(self.unreached.items()):
             if finder(state) is not None and self._is_reached(goal, state):
                 del self.unreached[goal]
 
     def _is_reached(self, goal: Goal, state: State) -> bool:
+        """Whether a real run confirms a goal that was seen in a state. The run is kept if so."""
         for replay in self._runs_to(goal, self.unreached[goal], state):
             if goal.reached(*(replay.last[name] for name in goal.reads)):
                 self._runs_to_goals.append(replay)
@@ -196,12 +263,15 @@ class Attempt:
         return False
 
     def _counterexample(self, state: State) -> Trace | None:
-        replays = self._runs_to(None, self.judge.breach_in, state)
-        replay = next((each for each in replays if each.broken), None)
+        """Return a shrunk real run for the violation in a state, or None if none is found."""
+        replays = self._runs_to(None, self.checker.violation_in, state)
+        replay = next((candidate for candidate in replays if candidate.broken), None)
         if replay is None:
             return None
         law = self.laws[replay.broken[0]]
         replay = self.replayer.shrunk(replay, lambda shorter: law.name in shorter.broken)
+        # As a second opinion, the simulator of the random runs has to object to the run too. It
+        # knows only the built-in invariants.
         run = played(self.scope.wiring, replay.happenings)
         if law.name in _names_of(SAFETY) and not run.broken:
             raise InternalError(f"{self.model.name}: the plain network does not break {law.name}")
@@ -209,7 +279,10 @@ class Attempt:
         return Trace(self.model.initial, replay.moves, broken)
 
     def _retry_more_exactly(self) -> None:
-        """Give up a short cut, as the search has seen something that no plain run confirms."""
+        """Start again with one shortcut fewer, because no real run confirms what the search saw.
+
+        This always raises: _RetryError, or UndecidedError if no shortcut is left to drop.
+        """
         method = self.method
         if method.is_loose:
             raise _RetryError(method._replace(is_loose=False))
@@ -221,9 +294,14 @@ class Attempt:
             raise _RetryError(method._replace(is_slim=False))
         raise UndecidedError("a state that the plain model does not reach")
 
-    def _audit_rounds(self, visited: Sequence[State]) -> None:
-        """Raise unless random walks of the free coordinators send only what the search has sent."""
-        random, missed = Random(0), list[Walk]()  # noqa: S311 - a sample
+    def _test_rounds(self, visited: Sequence[State]) -> None:
+        """Test on random walks that each free coordinator sends only what the search let it send.
+
+        Each walk runs the real coordinator on the messages of a random visited state. If a walk
+        sends more, this raises _RetryError with the cheapest rounds that send those messages too,
+        or UndecidedError if there are none.
+        """
+        random, missed = Random(0), list[Walk]()  # noqa: S311 - a repeatable sample
         for name, coordinator in self.system.free.items():
             self._walks[name] = 0
             while self._walks[name] < WALKS or (
@@ -238,41 +316,48 @@ class Attempt:
                     missed.append(walk)
         if not missed:
             return
-        for rounds in EFFORTS[EFFORTS.index(self.method.rounds) + 1 :]:
-            system = TargetSystem(self.scope, rounds, self._watch)
+        for rounds in ROUNDS_BY_COST[ROUNDS_BY_COST.index(self.method.rounds) + 1 :]:
+            system = TargetSystem(self.scope, rounds, self._check_limits)
             if all(walk.is_explained_by(system) for walk in missed):
                 raise _RetryError(self.method._replace(rounds=rounds))
         raise UndecidedError(f"a run of {missed[0].name} that is not made of rounds")
 
-    def _judge_runs(self) -> Trace | None:
-        """Judge what no state shows: on the runs to the goals, and on the samples."""
+    def _check_sampled_runs(self) -> Trace | None:
+        """Check what no single state shows, and return a counterexample if there is one.
+
+        The invariants that depend on the order of events are checked on the runs to the goals, and
+        on the runs to some random states. Liveness is tested from those random states.
+        """
         left_out = _names_of(SAFETY).difference(self.laws)
-        sample = ServiceSample(self.exact, self.replayer, left_out)
+        sample = LivenessSample(self.exact, self.replayer, left_out)
         for replay in self._runs_to_goals:
-            if (trace := sample.breach_in(replay)) is not None:
+            if (trace := sample.violation_in(replay)) is not None:
                 return trace
         for _ in range(self.scope.bounds.service_samples):
-            self._watch()
+            self._check_limits()
             if (trace := sample.try_another()) is not None:
                 return trace
         if sample.drawn:
             self.notes.append(str(sample))
-            self._is_liveness_untested = not sample.due
+            self._is_liveness_untested = not sample.required
         runs = len(self._runs_to_goals) + sample.drawn
         self.notes.append(f"the guarantees to operators, only on a sample of runs: {runs}")
         return None
 
-    def _watch(self) -> None:
+    def _check_limits(self) -> None:
+        """Raise _LimitError if the caller's limit is reached, and otherwise report progress."""
         if limit := self.limits.passed(self.search.states):
             raise _LimitError(limit)
         self.limits.report_progress(self._progress)
 
     def _role_calls(self) -> int:
-        return sum(it.calls for it in self.nodes) + sum(
-            it.calls for it in self.system.free.values()
+        """Count how often the search has called a role's step function."""
+        return sum(node.calls for node in self.nodes) + sum(
+            coordinator.calls for coordinator in self.system.free.values()
         )
 
     def _progress(self, seconds: float) -> Progress:
+        """Return the counters for the progress display."""
         return Progress(
             self.model.name,
             layer=self.search.depth,
@@ -289,6 +374,8 @@ class Attempt:
         self, trace: Trace | None, stopped_by: str | None = None, *, has_given_up: bool = False
     ) -> Report:
         """Return the report of the search, as far as it has come."""
+        # A counterexample ends the search early, so the other invariants are unfinished.
+        # `with_verdict` derives the verdict of the whole scope at the end.
         verdict: Verdict = "unfinished" if trace or stopped_by else "holds"
         laws = {
             name: LawReport(name, law.clause, law.sentence, verdict)
@@ -296,10 +383,10 @@ class Attempt:
         }
         if trace is not None:
             laws[trace.law.name] = trace.law
-        felt: dict[str, Felt] = {}
+        bound_status: dict[str, Felt] = {}
         for name in ("most_segments", "most_moves", *self.model.needed_bounds):
-            unhit: Felt = "not hit" if verdict == "holds" else "unknown"
-            felt[name] = "hit" if name in self.system.hit_bounds else unhit
+            if_not_hit: Felt = "not hit" if verdict == "holds" else "unknown"
+            bound_status[name] = "hit" if name in self.system.hit_bounds else if_not_hit
         bounds = self.model.bounds.items()
         report = Report(
             self.model.name,
@@ -313,7 +400,7 @@ class Attempt:
             dead_rules=(),
             woken_rules=(),
             bounds=tuple(
-                BoundReport(name, text, felt.get(name, "always")) for name, text in bounds
+                BoundReport(name, text, bound_status.get(name, "always")) for name, text in bounds
             ),
             rule_calls=self._role_calls(),
             engine=f"{ENGINE}, {'wide' if self.method.is_wide else 'exact'}",
@@ -327,6 +414,9 @@ class Attempt:
         return with_verdict(report)
 
     def _goal_reports(self) -> Iterator[GoalReport]:
+        """Yield each goal, and each bound that the scope has to hit, with
+        whether it was reached.
+        """
         for goal in self.model.goals:
             yield GoalReport(goal.name, goal not in self.unreached)
         for bound, name in self.model.needed_bounds.items():
@@ -343,12 +433,16 @@ class Attempt:
 
 
 def _names_of(invariants: Invariants) -> frozenset[str]:
+    """Return the names of the invariants of all kinds."""
     return frozenset(each.__name__ for kind in astuple(invariants) for each in kind)
 
 
 def _endless_text(error: EndlessError) -> str:
-    """Name the field of a node, or the kind of message, that takes ever new values."""
-    values: list[Any] = [each.node if isinstance(each, Local) else each for each in error.values]
+    """Say what grows without bound: a field of a node's state, or a kind of message."""
+    values: list[Any] = [
+        each.node if isinstance(each, NodeState) else each for each in error.values
+    ]
+    # The values are states of a role, or else events. Blame the field with the most values.
     if all(is_dataclass(each) and hasattr(each, "DURABLE") for each in values):
         names = [each.name for each in fields(values[0]) if each.compare]
         widest = max(names, key=lambda name: len({getattr(each, name) for each in values}))
