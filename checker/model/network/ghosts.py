@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.actions import Ask
+from malachi_model.checker.model.network.actions import Ask, DamageCopy
 from malachi_model.checker.model.network.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
 from malachi_model.checker.model.network.judge import breaches_of
@@ -135,13 +135,21 @@ class Judges:
     """Judges the states and the answers of one search."""
 
     def __init__(
-        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], now: int
+        self,
+        layout: Layout,
+        invariants: Invariants,
+        suspected: frozenset[Broker],
+        now: int,
+        faults: Iterable[object],
     ) -> None:
+        """`faults` are the actions that may happen in the scope, or have happened before it."""
         self.layout = layout
         self.now = now
         """The time on every clock. It passes only in the run that builds the initial state."""
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
+        self.damages = [each for each in faults if isinstance(each, DamageCopy)]
+        self._damageable = frozenset((each.broker, each.segment_id) for each in self.damages)
         self.invariants = invariants
         # The search asks for each invariant by itself, and one call judges all of a kind.
         self._of_segments = cache(self._judge_segments)
@@ -161,6 +169,7 @@ class Judges:
             latest_clock=self.now,
             memberships=facts.memberships,
             suspected=self.suspected,
+            damageable=self._damageable,
         )
 
     def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:

@@ -72,10 +72,16 @@ class TargetScope:
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
-        self.judges = Judges(self.layout, invariants, self._suspected(), self.first.network.now)
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
+        self.judges = Judges(
+            self.layout,
+            invariants,
+            self._suspected(),
+            self.first.network.now,
+            (*first, *self.faults),
+        )
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
         """All requests, with those of the first run."""
         self.wiring = Wiring(

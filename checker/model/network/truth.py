@@ -116,6 +116,10 @@ class Truth:
     terms: Terms = CURRENT
     suspected: frozenset[Broker] = frozenset()
     """The brokers that some node has had a reason to suspect so far."""
+    damaged: frozenset[tuple[Disk, SegmentId]] = frozenset()
+    """The copies that a fault has damaged, and that healing has not made complete since."""
+    damageable: frozenset[tuple[Broker, SegmentId]] = frozenset()
+    """The copies that the faults of a scope can damage. A search has these, and not `damaged`."""
 
     def history(self, name: TopicName) -> Sequence[Listing]:
         """Return all versions of a topic's metadata. The first one is from before the run."""
@@ -168,7 +172,14 @@ class Truth:
         copy = store.copies.get(segment.id)
         if copy is None:
             return Copy(Span(segment.start))
-        return None if copy.status is Status.DAMAGED else copy
+        # A design may heal a damaged copy in several steps. Until the last one, the fault is still
+        # the reason why the copy lacks records. A search does not remember whether the fault came,
+        # so it goes by `move`, which shows that healing has written to the copy.
+        was_hit = (disk, segment.id) in self.damaged or (
+            copy.move > 0 and (disk.broker, segment.id) in self.damageable
+        )
+        is_damaged = copy.status is Status.DAMAGED or (was_hit and is_partly_healed(copy, segment))
+        return None if is_damaged else copy
 
     def is_whole(self, disk: Disk, segment: Segment) -> bool:
         """Whether a segment is sealed, and a disk has all its records."""
@@ -279,6 +290,16 @@ class Truth:
         """Return the ranges whose records make up a range's stream, oldest first."""
         block = self.block(range_id)
         return () if block is None else (*block.parents, range_id)
+
+
+def is_partly_healed(copy: Copy, segment: Segment) -> bool:
+    """Whether a copy that was damaged has only got back some records of a sealed segment.
+
+    In an active segment there is no such excuse: a copy that is no longer marked as damaged answers
+    fences again, so it has to have every record that it once confirmed.
+    """
+    is_short = segment.seal is not None and copy.span.end < segment.seal.end
+    return is_short and copy.status is not Status.REMOVED
 
 
 def as_cursor(cursor: Cursor | str) -> Cursor:

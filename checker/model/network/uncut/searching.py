@@ -160,7 +160,8 @@ class Attempt:
         # The user may have selected some invariants, and only those are in the model.
         kinds = astuple(scope.judges.invariants)
         kept = (tuple(each for each in kind if each.__name__ in self.laws) for kind in kinds)
-        judges = Judges(scope.layout, Invariants(*kept), scope.judges.suspected, scope.judges.now)
+        given = scope.judges
+        judges = Judges(scope.layout, Invariants(*kept), given.suspected, given.now, given.damages)
         self.system = system = TargetSystem(
             scope, method.rounds, self._check_limits, is_slim=method.is_slim
         )
