@@ -30,6 +30,12 @@ class Victims:
         segment = segments[-1] if self.dice.chance(0.6) else self.dice.choice(segments)
         return self.dice.choice((segment.primary, *segment.replicas)).broker
 
+    def unlisted(self) -> list[Broker]:
+        """Return the brokers whose present disks are in no segment's replica set."""
+        truth = self.player.truth
+        listed = {disk for segment in truth.listed() for disk in segment.replicas}
+        return [broker for broker, store in truth.stores.items() if store.disk not in listed]
+
     def lost_disk(self, broker: Broker) -> LoseDisk | None:
         """Return the loss of a broker's disk, if the run may have it."""
         is_possible = broker not in self.network.dead and self._may_lose(broker)
@@ -52,6 +58,9 @@ class Victims:
         if self.mix.is_reckless:
             return True
         layout, losses = self.network.layout, self.player.losses
+        if self.mix.loses_unlisted_disks and broker in self.unlisted():
+            # Such a disk may still be in a proposed segment, or have the last complete copy.
+            return losses.allows(broker, segment_id)
         if layout.settings.replicas <= losses.majority:
             return False
         if self.mix.trusts_health:

@@ -134,6 +134,10 @@ class Contents:
         """Return a record with the key of a plain one. Different values have to stay different."""
         return plain
 
+    def batch_length(self, dice: "Random", usual: Sequence[int], /) -> int:
+        """Draw how many records a batch has, given the lengths that the run has chosen."""
+        return dice.choice(usual)
+
     def group(self, dice: "Random") -> Group:
         """Draw a consumer group, mostly the same."""
         return GROUPS[0] if dice.random() < FIRST_GROUP else GROUPS[1]
@@ -211,7 +215,7 @@ class Workload:
                 is_new = bool(waiting) and self._chance(NEW_VNODE)
                 return AddVnode(dice.choice(waiting if is_new else vnodes))
             case "keys":
-                keys = [self.contents.key(dice) for _ in range(1 + dice.choice(self.batches))]
+                keys = [self.contents.key(dice) for _ in range(1 + self._batch_length())]
                 return self._batch(request, name, keys)
             case "follow":
                 return self._follow(name)
@@ -228,7 +232,7 @@ class Workload:
 
     def produce(self, request: RequestId, name: TopicName) -> Produce:
         """Draw a batch with one key."""
-        key, count = self.contents.key(self.dice), self.dice.choice(self.batches)
+        key, count = self.contents.key(self.dice), self._batch_length()
         return self._batch(request, name, [key] * count)
 
     def one_record(
@@ -237,6 +241,9 @@ class Workload:
         """Return a batch of one record, whose value has at least `length` bytes."""
         value = f"{request.client}.{request.number}.0".encode().ljust(length, b"-")
         return Produce(name, (Record(key, value),))
+
+    def _batch_length(self) -> int:
+        return self.contents.batch_length(self.dice, self.batches)
 
     def _batch(self, request: RequestId, name: TopicName, keys: Sequence[bytes | None]) -> Produce:
         """Draw a record for each key. The values say which request sent them first."""

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
+from malachi_model.checker.model.network.actions import Action
 from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
 from malachi_model.checker.model.network.random_runs import Run, play_script
 from malachi_model.checker.model.network.role_errors import playing
@@ -47,15 +48,18 @@ class Arrangement:
 
     def play_for_harm(self, roles: Roles) -> Run:
         """Play as much of the run as another design allows, and judge only the promises."""
+        return play_script(self.layout, self.script_for_harm(roles), roles)
+
+    def script_for_harm(self, roles: Roles) -> list[Action | Serve]:
+        """Return as much of the run as these roles allow, and then a liveness phase."""
         stage = Stage(self.layout, roles)
-        # The arrangement may expect anything of the roles. Their own errors come again below.
+        # The arrangement may expect anything of the roles. Their own errors recur in the script.
         with playing(stage.player, "an arranged run"), suppress(Exception):
             self.arrange(stage)
-        script = [
+        return [
             replace(line, demands_causes=False) if isinstance(line, Serve) else line
             for line in (*stage.script, self.plan)
         ]
-        return play_script(self.layout, script, roles)
 
 
 def arranged(**settings: Any) -> Callable[[Callable[[Stage], None]], Arrangement]:  # noqa: ANN401 - of `small_layout`
