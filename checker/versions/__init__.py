@@ -6,7 +6,8 @@ that were last accepted, and has that code run? Each question has one answer, in
 - The baseline: `recorded_rules` keeps the accepted rules. `snapshots` makes sure that a record is
   of the source that a run has tried.
 - The diff: `definitions` finds the functions and constants that differ, and `branches` the parts of
-  a function. `declarations` picks the edits that no run would show.
+  a function. `declarations` picks the edits that no run would show, and `edited_numbers` the
+  limits that runs should try.
 - The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
   a released revision. `checkout_imports` imports a whole checkout instead, with its own checker.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.

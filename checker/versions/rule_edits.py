@@ -27,6 +27,7 @@ from malachi_model.checker.versions.definitions import (
     definitions_by_name,
     stripped_definitions,
 )
+from malachi_model.checker.versions.edited_numbers import numbers_in
 from malachi_model.checker.versions.edits import Edit, edits_between
 from malachi_model.checker.versions.probes import Probe, insert_probes, probes_for
 from malachi_model.checker.versions.recorded_rules import (
@@ -164,6 +165,15 @@ class RuleEdit:
 
     def _copies(self, path: str) -> Copies:
         return Copies(module_of(path.removeprefix("reference/")), self.recorded, self.current)
+
+    def numbers(self) -> list[int]:
+        """Return the numbers that the edited definitions use in only one of the two versions."""
+        found: set[int] = set()
+        for edit in self.edits:
+            name, (module, recorded, current) = _full_name(edit), self._copies(edit.path)
+            before = numbers_in(self._old.definitions.get(name), module, recorded)
+            found |= before ^ numbers_in(self._new.definitions.get(name), module, current)
+        return sorted(found)
 
     def clauses(self) -> list[str]:
         """Return the clauses that the edited functions cite, or else their nearest callers."""

@@ -7,12 +7,21 @@ from typing import Literal
 import pytest
 
 from malachi_model.checker.model.network.actions import Deliver, MessageId
+from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_mix
 from malachi_model.checker.model.network.new_settings import new_settings, with_new_settings_drawn
-from malachi_model.checker.model.network.random_runs import go_on, play_script, play_seed, shrink
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.sampling import guided_runs
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.values import Disk, Settings
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage
+
+
+def go_on(layout, actions, seed):
+    dice = Dice(seed)
+    mix = draw_mix(dice, dice.choice(FOCUSES), layout)
+    return guided_runs.go_on(Player(layout), actions, dice, mix)
 
 
 def actions_of(run):

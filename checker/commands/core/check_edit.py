@@ -48,7 +48,7 @@ class EditRuns:
     protocol: Protocol
     near: NearEdit
     budget: int
-    """How many runs it may play."""
+    """What its runs may cost together, in runs of the usual length."""
     proof: "ProofNews | None" = None
 
     def as_json(self) -> dict[str, object]:
@@ -85,20 +85,19 @@ class EditCheck:
         self.is_recorded = False
         """Whether this check has accepted the edit."""
 
-    def play(self, workers: int, folder: Path | None, share: float = 1) -> ShrunkRun | None:
-        """Play rounds until a share of the budget is spent. Return any failing run, shrunk."""
+    def play(self, workers: int, folder: Path | None) -> ShrunkRun | None:
+        """Play rounds until the budget is spent. Return any failing run, shrunk."""
         with METER.running("edit-guided runs"):
-            while due := [it for it in self.runs if it.near.tally.runs < share * it.budget]:
+            while due := [it for it in self.runs if it.near.tally.spent < it.budget]:
                 for each in due:
                     if REQUEST.is_made:
                         return None
-                    each.near.play_round(each.budget - each.near.tally.runs, workers)
+                    each.near.play_round(each.budget - each.near.tally.spent, workers)
                     if each.near.tally.failing is not None:
                         return self._shrunk_failure(each, folder)
-                played = sum(it.near.tally.runs for it in self.runs)
-                budget = sum(it.budget for it in self.runs)
-                METER.advance(self, played / budget)
-                METER.show(f"{played:,} of {budget:,} edit-guided runs")
+                spent = sum(it.near.tally.spent for it in self.runs)
+                METER.advance(self, spent / sum(it.budget for it in self.runs))
+                METER.show(counted(sum(it.near.tally.runs for it in self.runs), "edit-guided run"))
         return None
 
     def _shrunk_failure(self, failed: EditRuns, folder: Path | None) -> ShrunkRun | None:
@@ -118,7 +117,7 @@ class EditCheck:
         """Decide the outcome, given what the rest of the check has found."""
         if is_broken:
             self.outcome = "broken"
-        elif not is_finished or any(it.near.tally.runs < it.budget for it in self.runs):
+        elif not is_finished or any(it.near.tally.spent < it.budget for it in self.runs):
             self.outcome = "unfinished"
         elif are_numbers_changed or self.differences():
             self.outcome = "changed"
@@ -164,6 +163,7 @@ class EditCheck:
             yield from (_runs_line(each) for each in self.runs if each.near.tally.failing)
             return
         yield self.sentence
+        yield from self._warning_lines()
         yield from map(_runs_line, self.runs)
         if self.outcome == "unfinished":
             return
@@ -177,11 +177,21 @@ class EditCheck:
             if missed[MOST:]:
                 yield f"  and {len(missed) - MOST} more; --format json lists them"
         for each in self.runs:
-            if (news := each.near.tally.false_guarantee) is not None:
-                yield "In one run, a message does not keep the guarantee on which the proof relies:"
-                yield f"  {news}."
             yield from each.proof.lines if each.proof else ()
         yield from self._advice()
+
+    @property
+    def false_guarantee(self) -> str | None:
+        """How a message has broken its guarantee in one of the runs, or None."""
+        return next(filter(None, (each.near.tally.false_guarantee for each in self.runs)), None)
+
+    def _warning_lines(self) -> Iterator[str]:
+        if self.false_guarantee is None:
+            return
+        yield "Warning: the edited code sends a message that does not keep its guarantee."
+        yield f"  In one run, {self.false_guarantee}."
+        yield "  Receivers and the proof rely on that guarantee, so the edit may do harm that the"
+        yield "  runs have missed. If you mean it, change checker/model/network/guarantees.py too."
 
     def _advice(self) -> Iterator[str]:
         if self.outcome == "changed" and (clauses := self.edit.clauses()):

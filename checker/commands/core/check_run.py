@@ -63,9 +63,6 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.sampling.campaign import Sample
     from malachi_model.checker.report.expectations import ExpectedSearch
 
-EARLY_SHARE = 0.4
-"""With `--fail-fast`, this share of the runs near an edit may come before all else."""
-
 
 @dataclass(slots=True)
 class CheckRun(CheckState):
@@ -173,14 +170,13 @@ class CheckRun(CheckState):
         scopes = sorted(scopes, key=recorded_states)
         if self.is_fail_fast and (edited := self.edited_protocols()):
             samplers = [each.sampler() for each in edited]
-            self.play_near_edit(EARLY_SHARE)
+            self.play_near_edit()  # these runs find the most harm in a second
             for is_edited in (True, False):
                 if not self.is_broken:
                     self.collect_results(
                         [each for each in scopes if (protocol_of(each) in edited) == is_edited],
                         [each for each in samples if (each.sampler in samplers) == is_edited],
                     )
-                self.play_near_edit()
         else:
             scopes.sort(key=self.stage_of)
             samples = sorted(samples, key=self.stage_of)
@@ -211,10 +207,10 @@ class CheckRun(CheckState):
         else:
             complain("the edit of reference/ is not tried: it does not concern this protocol")
 
-    def play_near_edit(self, share: float = 1) -> None:
-        """Play the runs near the edit up to a share of their budget, unless harm is found."""
+    def play_near_edit(self) -> None:
+        """Play the edit-guided runs, unless harm has been found already."""
         if self.edit_check is not None and not self.is_broken:
-            failure = self.edit_check.play(self.given["workers"], self.folder, share)
+            failure = self.edit_check.play(self.given["workers"], self.folder)
             self.campaigns.near_failure = failure
 
     def conclude_edit(self) -> None:

@@ -148,6 +148,8 @@ def _totals_line(run: CheckState) -> str:
         holes_phrase(run.reports, run.expected) if run.display_verdict == "holds" else ""
     )
     caveat = "" if run.display_verdict == "broken" else check_report.sampled_phrase(run.reports)
+    if run.edit_check is not None and run.edit_check.outcome == "changed":
+        caveat += "; a message breaks its guarantee" if run.edit_check.false_guarantee else ""
     return f"{word}: {'searched ' * (run.verdict == 'broken')}{', '.join(totals)}{caveat}"
 
 

@@ -100,8 +100,8 @@ def _play(defect: str | None, most: int, workers: int) -> Reached:
     watcher = TargetWatcher(edit, Roles())
     near = NearEdit(watcher, 0)
     tally = near.tally
-    while tally.runs < most and tally.failing is None and not REQUEST.is_made:
-        near.play_round(most - tally.runs, workers)
+    while tally.spent < most and tally.failing is None and not REQUEST.is_made:
+        near.play_round(most - tally.spent, workers)
     if tally.failing is not None:
         return Reached(tally.runs, watcher.shrink_trial(tally.failing))
     return Reached(tally.runs, false_guarantee=tally.false_guarantee)

@@ -10,7 +10,6 @@ from malachi_model.checker.model.network.mixes import (
     FOCUSES,
     NAMES,
     Dice,
-    Focus,
     Mix,
     draw_layout,
     draw_mix,
@@ -85,26 +84,6 @@ def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | Episodes:
     return Drawer(dice, player, mix, cuts_links=True) if is_fine else Episodes(dice, player, mix)
 
 
-def focus_of(seed: int) -> Focus:
-    """Return the part of the protocol that the run of a seed stresses. It is its first draw."""
-    return Dice(seed).choice(FOCUSES)
-
-
-def go_on(
-    layout: Layout,
-    actions: Sequence[Action],
-    seed: int,
-    roles: Roles = Roles(),
-    focus: Focus | None = None,
-) -> Run:
-    """Play the beginning of a run, and draw another end: more faults, and then service."""
-    dice, player = Dice(seed), Player(layout, roles)
-    episodes = Episodes(dice, player, draw_mix(dice, focus or dice.choice(FOCUSES), layout))
-    with playing(player, f"a run that goes on with seed {seed}"):
-        episodes.go_on(actions)
-    return Run(player, tuple(episodes.script), episodes.was_due)
-
-
 def serve_after(
     layout: Layout, actions: Sequence[Action], roles: Roles = Roles(), seed: int = 0
 ) -> Run:
@@ -131,7 +110,12 @@ def with_messages_judged(run: Run) -> Run:
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
     """Play a script up to its first breach. Raises ValueError at an action that cannot happen."""
-    player, was_due = Player(layout, roles), False
+    return play_script_on(Player(layout, roles), script)
+
+
+def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
+    """Play a script as `play_script` does, on a player that has taken no step yet."""
+    was_due = False
     taken: list[Action | Serve] = []
     with playing(player, "the script"):
         for line in script:

@@ -46,6 +46,7 @@ class ClusterWatcher:
     """Plays runs of the cluster, and compares each step with the recorded rules."""
 
     arranged_runs = 0
+    follow_ups = 0
 
     def __init__(self, sampler: ClusterSampler, edit: RuleEdit) -> None:
         self._sampler, self._edit = sampler, edit

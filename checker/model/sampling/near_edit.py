@@ -4,6 +4,9 @@ A watcher plays a run, and names the places at which the edited code runs, or gi
 than the recorded code. Later runs go back to such a place, and go on from it in another way. Each
 kind of place gets the same share, so a rare one is tried as often as a common one.
 
+A run that goes back either continues at length, like an ordinary random run, or is one of a series
+of short `follow_ups` that share their beginning. Each finds harm that the other misses.
+
 The runs of a round follow from the first seed and the earlier rounds alone, so the result does not
 depend on time or on the number of workers.
 """
@@ -18,13 +21,22 @@ from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 
 ROUND = 50
-"""How many runs are chosen at once."""
+"""How many trials are chosen at once."""
 FRESH = 0.3
 """The share of the runs that begin with a new seed, once there is a place to go back to."""
 ARRANGED = 0.3
 """The share of the runs that are arranged ones, until each of them has been played."""
 WITHOUT_DIFFERENCE = 0.15
 """The share of the others that go back to where edited code has given its recorded result."""
+AT_A_FALSE_GUARANTEE = 0.3
+"""The share that go back to a message that breaks its guarantee, if there is one."""
+FOLLOWED_UP = 0.35
+"""The share of the returns to a place that are a series of follow-ups."""
+REWOUND, REWOUND_WITHOUT_DIFFERENCE = 0.2, 0.75
+"""The share of those series that begin before their place. Where edited code has run and has not
+made a difference, what is lacking mostly has to happen earlier."""
+FOLLOW_UPS_IN_A_RUN = 4
+"""About so many follow-ups take as long as one other run."""
 MOST_TURNS = 4
 AFTER_A_TURN = 200
 """About how many steps a run takes after its last turn. Those before it are played again."""
@@ -49,6 +61,20 @@ class Trial(NamedTuple):
     """The `history` of the run that the last turn leaves."""
     arranged: int | None = None
     """The number of the arranged run that takes the place of the seed's."""
+    follow_ups: int = 0
+    """If not 0, the trial is so many short runs, which all go on from its last turn."""
+    is_rewound: bool = False
+    """Whether the follow-ups begin some requests before the turn, and then repeat those."""
+
+    @property
+    def cost(self) -> int:
+        """How much of the budget the trial takes, in runs of the usual length."""
+        return -(-self.runs // FOLLOW_UPS_IN_A_RUN)
+
+    @property
+    def runs(self) -> int:
+        """How many runs the trial consists of."""
+        return self.follow_ups or 1
 
 
 class Place(NamedTuple):
@@ -62,6 +88,8 @@ class Place(NamedTuple):
     lead: tuple[Any, ...] = ()
     differs: bool = True
     """False if edited code runs there, and gives its recorded result."""
+    is_suspect: bool = False
+    """Whether the edit has sent a message there that breaks its guarantee."""
 
 
 class Difference(NamedTuple):
@@ -84,6 +112,8 @@ class Observation(NamedTuple):
     """Whatever saves the watcher from drawing this run again, when a later one leaves it."""
     false_guarantee: str | None = None
     """How a message has broken a guarantee on which the proof relies."""
+    mattered: int = 1
+    """If there is a `difference`, in how many of the trial's runs a step differed."""
 
 
 class Watcher(Protocol):
@@ -91,6 +121,8 @@ class Watcher(Protocol):
 
     arranged_runs: int
     """How many runs it has that are arranged to reach a race."""
+    follow_ups: int
+    """How many follow-ups it plays in a series, or 0 if it has none."""
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
@@ -139,6 +171,8 @@ class EditTally:
     """What the runs near an edit came to."""
 
     runs: int = 0
+    spent: int = 0
+    """The sum of the costs of their trials."""
     mattered: int = 0
     """In how many of them a step had another result than on the recorded rules."""
     taken: set[str] = field(default_factory=set)
@@ -157,11 +191,17 @@ class NearEdit:
         self._next_seed = first_seed
         self._dice = Random(first_seed)  # noqa: S311 - it has to repeat
         self._differing, self._others = _Places(self._dice), _Places(self._dice)
+        self._suspect = _Places(self._dice)
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
 
     def play_round(self, most: int, workers: int) -> None:
-        """Play the next runs, up to the first that breaks an invariant, or an interrupt."""
-        trials = [self.next_trial() for _ in range(min(most, ROUND))]
+        """Play trials that cost at most `most`, until one breaks an invariant, or an interrupt."""
+        trials: list[Trial] = []
+        while most > 0 and len(trials) < ROUND:
+            trial = self.next_trial()
+            affordable = min(trial.follow_ups, most * FOLLOW_UPS_IN_A_RUN)
+            trials.append(trial._replace(follow_ups=affordable))
+            most -= trials[-1].cost
         ended: dict[int, Observation] = {}
         counted = 0
         with collector_paused():
@@ -175,28 +215,41 @@ class NearEdit:
 
     def next_trial(self) -> Trial:
         """Draw a run: an arranged one, one that goes back to a place, or that of the next seed."""
-        dice, differing, others = self._dice, self._differing, self._others
+        dice = self._dice
         if self._unplayed and dice.random() < ARRANGED:
             self._next_seed += 1
             return Trial(self._next_seed - 1, arranged=self._unplayed.pop())
-        if dice.random() >= FRESH:
-            if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):
-                return differing.draw()
-            if others.kinds:
-                return others.draw()
+        if dice.random() >= FRESH and (places := self._choose_places()).kinds:
+            trial = places.draw()._replace(follow_ups=0, is_rewound=False)
+            if self.watcher.follow_ups and dice.random() < FOLLOWED_UP:
+                share = REWOUND_WITHOUT_DIFFERENCE if places is self._others else REWOUND
+                is_rewound = dice.random() < share
+                return trial._replace(follow_ups=self.watcher.follow_ups, is_rewound=is_rewound)
+            return trial
         self._next_seed += 1
         return Trial(self._next_seed - 1)
 
+    def _choose_places(self) -> _Places:
+        dice, differing, others = self._dice, self._differing, self._others
+        if self._suspect.kinds and dice.random() < AT_A_FALSE_GUARANTEE:
+            return self._suspect
+        if differing.kinds and (not others.kinds or dice.random() >= WITHOUT_DIFFERENCE):
+            return differing
+        return others
+
     def _count(self, trial: Trial, seen: Observation) -> None:
         tally = self.tally
-        tally.runs += 1
-        tally.mattered += seen.difference is not None
+        tally.runs += trial.runs
+        tally.spent += trial.cost
+        tally.mattered += 0 if seen.difference is None else seen.mattered
         tally.taken |= seen.taken
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
         if seen.is_broken:
             tally.failing = trial
         elif len(trial.turns) < MOST_TURNS:
+            left = trial._replace(history=seen.history)
             for place in seen.places:
-                places = self._differing if place.differs else self._others
-                places.add(trial._replace(history=seen.history), place)
+                (self._differing if place.differs else self._others).add(left, place)
+                if place.is_suspect:
+                    self._suspect.add(left, place)

@@ -8,7 +8,7 @@ from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.wording import NAMES, envelope_text, value_text
 from malachi_model.checker.model.sampling.near_edit import Difference
 from malachi_model.checker.support.differences import differences
-from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.messages import Message, Sends
 from malachi_model.reference.target.values import Address
 
 MOST = 4
@@ -45,6 +45,13 @@ def kind_of_difference(before: Result, after: Result) -> Hashable:
         frozenset(type(message).__name__ for _, message in _own_sends(after, before)),
         tuple(it for it in names if getattr(before.node, it) != getattr(after.node, it)),
     )
+
+
+def differing_messages(before: Result, after: Result) -> list[Message]:
+    """Return the messages that only one of two results has, beginning with those of `after`."""
+    if before is None or after is None:
+        return []
+    return [message for _, message in (*_own_sends(after, before), *_own_sends(before, after))]
 
 
 def difference_of(step: str, node: Address, before: Result, after: Result) -> Difference:

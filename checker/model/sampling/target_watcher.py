@@ -1,18 +1,17 @@
-"""Compares each step of a run of the target with the step that the recorded roles would take.
+"""Finds the places of a run of the target at which an edit matters.
 
-A role is a pure function, so that can be done after the run. So can more: a state of the run is
-given an event that the run did not have there, such as an old message after a fault. That costs two
-steps, and finds the states that are one event away from a place at which the edit matters.
+`guided_runs` plays the run, and `compared_runs` says in which of its steps the edit had a part.
+A role is a pure function, so more can be learned afterwards: a state of the run is given an event
+that the run did not have there, such as an old message after a fault. That costs two steps, and
+finds the states that are one event away from a place at which the edit matters. In the same way,
+some edited steps are taken again after their node has got `stale_news`.
 """
 
-import pickle
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
-from dataclasses import fields, replace
-from functools import cache
 from random import Random
-from typing import Any, NamedTuple, get_args
+from typing import get_args
 
-from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import nodes
 from malachi_model.checker.model.network.actions import (
     Action,
@@ -24,68 +23,62 @@ from malachi_model.checker.model.network.actions import (
     Restart,
 )
 from malachi_model.checker.model.network.nodes import Event, Node, Roles
-from malachi_model.checker.model.network.random_runs import (
-    Run,
-    focus_of,
-    go_on,
-    play_seed,
-    shrink,
-    with_messages_judged,
-)
+from malachi_model.checker.model.network.random_runs import Run, play_script, shrink
 from malachi_model.checker.model.network.transport import Played
 from malachi_model.checker.model.network.wording import step_text
+from malachi_model.checker.model.sampling.compared_runs import (
+    Compared,
+    ComparingPlayer,
+    Versions,
+    affected_roles,
+)
+from malachi_model.checker.model.sampling.guided_runs import (
+    GuidedRun,
+    GuidedRuns,
+    arrangements,
+    packed,
+)
 from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
+from malachi_model.checker.model.sampling.stale_news import draw_stale_news, once_more
 from malachi_model.checker.model.sampling.step_differences import (
-    Result,
-    Stepped,
     difference_of,
+    differing_messages,
     kind_of_difference,
     result_of,
 )
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
-from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.messages import Message, Sends
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Settings
 from malachi_model.spec.vocabulary import SegmentId
 
+FOLLOW_UPS = 8
+"""How many follow-ups share one beginning. Together they take as long as two or three runs."""
 OTHER_EVENTS = 40
-"""How many events that a run did not have are tried in its states; more if no step differs."""
+"""How many events that a run did not have are tried in its states."""
 AFTER_A_FAULT = 0.3
 """The share of them that come after a further fault of the node."""
-GUARANTEES_EVERY = 16
-"""Of the runs that differ, one in so many has its messages judged, which triples its time."""
+AFTER_STALE_NEWS = 12
+"""How many edited steps of a run are tried again, after their node has got `stale_news`."""
+RARE_FACTOR = 3
+"""If no step of a run differs, so many times more of both are tried."""
 FIRST_STATES: tuple[Callable[..., Node], ...] = (vnode.first_state, store.blank)
 """The rules that the network calls outside any step."""
-
-
-class Compared(NamedTuple):
-    """The results of one step on the recorded and on the edited roles."""
-
-    recorded: Result
-    current: Result
-    taken: frozenset[str]
-    differs: bool
-
-    def place(
-        self, event: Event, context: Hashable, at: int, lead: tuple[Action, ...] = ()
-    ) -> Place:
-        """Return the state after this step as a place to go on from."""
-        how = kind_of_difference(self.recorded, self.current) if self.differs else None
-        return Place((_cause_of(event), self.taken, how), context, at, lead, self.differs)
 
 
 class TargetWatcher:
     """Plays runs of the target, and finds the places at which an edit matters."""
 
+    follow_ups = FOLLOW_UPS
+
     def __init__(self, edit: RuleEdit, roles: Roles) -> None:
         self._edit, self._roles = edit, roles
-        self.arranged_runs = len(_arrangements())
-        self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
-        self._affected = _affected_roles(edit)
+        self.arranged_runs = len(arrangements())
+        self._versions = Versions(edit, roles)
+        self._runs = GuidedRuns(self._versions)
         self._durability = {
             kind: sorted({*kind.DURABLE} ^ {*vars(edit.recorded.own_class(kind))["DURABLE"]})
             for kind in get_args(Node)
@@ -96,96 +89,86 @@ class TargetWatcher:
     def is_concerned(edit: RuleEdit) -> bool:
         """Whether an edit can change a run of the target."""
         is_own = any(each.path.startswith("reference/target/") for each in edit.edits)
-        return is_own or bool(_affected_roles(edit))
+        return is_own or bool(affected_roles(edit))
 
     def shrink_trial(self, trial: Trial) -> Run:
         """Return a short run that breaks one of the promises that a trial breaks."""
-        return shrink(_play(trial, self._roles))
+        failed = self._play(trial)[-1]
+        return shrink(play_script(failed.player.network.layout, failed.script, self._roles))
 
-    def _play_with_probes(self, trial: Trial) -> tuple[Run, dict[int, frozenset[str]]]:
-        """Play a run. Return it with the probes of each step in which edited code may have run."""
-        taken, is_all_probed = self._edit.taken, self._edit.is_all_probed
-        by_event: dict[int, frozenset[str]] = {}
-
-        def step(node: Node, event: Event) -> tuple[Any, Sends]:
-            taken.clear()
-            result = self._current.step(node, event)
-            if taken or not is_all_probed:
-                by_event[id(event)] = frozenset(taken)
-            return result
-
+    def _play(self, trial: Trial) -> list[GuidedRun]:
         try:
-            run = _play(trial, replace(self._roles, **dict.fromkeys(self._affected, step)))
+            return self._runs.play(trial, self._versions.probed)
         except ModelError as error:
             if not isinstance(error.__cause__, Exception):
                 raise  # an endless loop is not run again
-            return _play(trial, self._roles), {}  # only the imported rules can be blamed by name
-        return run, {
-            index: by_event[id(each.step.event)]
-            for index, each in enumerate(run.player.played)
-            if each.step and id(each.step.event) in by_event
-        }
+            # Only the imported rules can be blamed by name.
+            return self._runs.play(trial, self._roles)
 
     def watch(self, trial: Trial) -> Observation:
-        """Play a run, and compare its steps. Raises ModelError if a role misbehaves."""
-        run, noticed = self._play_with_probes(trial)
-        played, layout = run.player.played, run.player.network.layout
-        start, seed, _ = trial.turns[-1] if trial.turns else (0, trial.seed, ())
-        difference = self._difference_in_first_states(layout.settings)
+        """Play a trial, and compare its steps. Raises ModelError if a role misbehaves."""
+        runs = self._play(trial)
+        players = [run.player for run in runs]
+        last = players[-1]
+        difference = self._difference_in_first_states(last.network.layout.settings)
         taken = set(self._edit.taken)
-        # The steps before the place were compared in the run that this one leaves.
-        compared = {
-            index: found
-            for index, probes in noticed.items()
-            if index >= start - 1 and (found := self._compare_played(played[index], probes))
-        }
-        taken.update(*(each.taken for each in compared.values()))
-        difference = difference or _clearest_difference(played, compared)
-        if run.broken:
-            return Observation(True, taken, difference=difference)
-        places: dict[Hashable, Place] = {}
-        dice = Random(seed)  # noqa: S311 - it has to repeat
-        is_rare = not any(each.differs for each in compared.values())
-        others = _other_events(played, noticed, start, OTHER_EVENTS * (3 if is_rare else 1), dice)
-        for place in self._places(played, compared, others, start, dice):
-            places.setdefault((place.kind, place.context), place)
-        actions = [
-            each.action for each in played[: max((it.at for it in places.values()), default=0)]
-        ]
-        is_judged = difference is not None and seed % GUARANTEES_EVERY == 0
-        return Observation(
-            is_broken=False,
+        taken.update(*(step.taken for player in players for step in player.compared.values()))
+        differing = [it for it in players if any(step.differs for step in it.compared.values())]
+        if difference is None and differing:
+            difference = _clearest_difference(differing[-1])
+        seen = Observation(
+            is_broken=bool(last.breaches),
             taken=taken,
-            places=list(places.values()),
             difference=difference,
-            history=pickle.dumps((layout, actions)),  # as objects, they take ten times the memory
-            false_guarantee=_false_guarantee(run) if is_judged else None,
+            false_guarantee=next(filter(None, (it.false_guarantee for it in players)), None),
+            mattered=len(differing) or len(players),
         )
+        if seen.is_broken:
+            return seen
+        places: dict[Hashable, Place] = {}
+        for run in runs:
+            for place in self._places_in(trial, run, is_rare=not differing):
+                places.setdefault((place.kind, place.context), place)
+        history = packed(last, max((place.at for place in places.values()), default=0))
+        return seen._replace(places=list(places.values()), history=history)
 
-    def _compare(self, node: Node, event: Event) -> Compared | None:
-        """Take a step on both versions of its role. Return None if the edit has no part in it."""
-        taken = self._edit.taken
-        taken.clear()
-        current = result_of(self._current.step, node, event)
-        if not taken and self._edit.is_all_probed:
-            return None
-        return self._beside_the_recorded(node, event, current)
+    def _places_in(self, trial: Trial, run: GuidedRun, *, is_rare: bool) -> Iterator[Place]:
+        """Yield the places of one run of a trial, after the trial's last turn."""
+        player = run.player
+        if trial.follow_ups:
+            return _places_of_follow_up(player, run.shared)
+        start, seed, _ = trial.turns[-1] if trial.turns else (0, trial.seed, ())
+        dice = Random(seed)  # noqa: S311 - it has to repeat
+        edited = {*player.compared, *player.edited_before}
+        factor = RARE_FACTOR if is_rare else 1
+        others = _other_events(player.played, edited, start, OTHER_EVENTS * factor, dice)
+        retried = _steps_to_retry(player, AFTER_STALE_NEWS * factor, dice)
+        return self._places(player, others, retried, start, dice)
 
-    def _compare_played(self, played: Played, probes: frozenset[str]) -> Compared | None:
-        """Compare a step that the edited role has taken, and in which it has passed some probes."""
-        step = played.step
-        assert step is not None
-        self._edit.taken.clear()
-        self._edit.taken.update(probes)
-        return self._beside_the_recorded(
-            step.before, step.event, Stepped(step.after, tuple(step.sends))
-        )
+    def _place_after_stale_news(
+        self, player: ComparingPlayer, index: int, surroundings: "_Surroundings", dice: Random
+    ) -> Iterator[Place]:
+        """Take an edited step again on outdated knowledge. Yield its place if it goes otherwise."""
+        played, known = player.played[index], player.compared[index]
+        assert played.step is not None
+        name, event = str(played.node), played.step.event
+        if not (news := draw_stale_news(dice, player.played[:index], name)):
+            return
+        found = self._versions.compare(self._after_arrivals(played.step.before, news, event), event)
+        if found and (found.taken, found.differs) != (known.taken, known.differs):
+            context = surroundings.of(name, event, found), type(news[0].message).__name__
+            yield _place(found, event, context, index, (*map(once_more, news), played.action))
 
-    def _beside_the_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
-        taken = self._edit.taken
-        recorded = result_of(self._recorded.step, node, event)
-        differs = recorded != current
-        return Compared(recorded, current, frozenset(taken), differs) if taken or differs else None
+    def _after_arrivals(self, node: Node, arrivals: Sequence[Played], coming: Event) -> Node:
+        """Return the state of a node that gets some messages again, just before an event."""
+        for arrival in arrivals:
+            assert arrival.step is not None
+            event = arrival.step.event
+            assert isinstance(event, Delivery)
+            again = Delivery(event.sender, event.message, getattr(coming, "now", event.now))
+            result = result_of(self._roles.step, node, again)
+            node = node if result is None else result.node
+        return node
 
     def _difference_in_first_states(self, settings: Settings) -> Difference | None:
         edit = self._edit
@@ -206,20 +189,23 @@ class TargetWatcher:
 
     def _places(
         self,
-        played: Sequence[Played],
-        compared: dict[int, Compared],
+        player: ComparingPlayer,
         others: dict[int, list[Played]],
+        retried: Counter[int],
         start: int,
         dice: Random,
     ) -> Iterator[Place]:
         """Yield the places of a run from step `start` on, and those that are one event away."""
         surroundings = _Surroundings()
-        for index, each in enumerate(played):
+        for index, each in enumerate(player.played):
             if each.step is None or each.node is None:
                 continue
             event = each.step.event
-            if index >= start and index in compared:
-                yield compared[index].place(event, surroundings.of(each.node, event), index + 1)
+            if index >= start and (compared := player.compared.get(index)):
+                context = surroundings.of(each.node, event, compared)
+                yield _place(compared, event, context, index + 1)
+            for _ in range(retried[index]):
+                yield from self._place_after_stale_news(player, index, surroundings, dice)
             surroundings.note(each)
             if index >= start:
                 yield from self._crashes_after(each, index + 1)
@@ -228,9 +214,9 @@ class TargetWatcher:
                 node, faults = each.step.after, tuple[Action, ...]()
                 if dice.random() < AFTER_A_FAULT:
                     node, faults = self._after_a_fault(each.node, node, other, dice)
-                if found := self._compare(node, other):
-                    context = surroundings.of(each.node, other), *map(type, faults)
-                    yield found.place(other, context, index + 1, (*faults, action))
+                if found := self._versions.compare(node, other):
+                    context = surroundings.of(each.node, other, found), *map(type, faults)
+                    yield _place(found, other, context, index + 1, (*faults, action))
 
     def _crashes_after(self, played: Played, at: int) -> Iterator[Place]:
         """Yield crashes after a step that writes a field whose durability is edited."""
@@ -265,26 +251,34 @@ def _formed(rule: Callable[..., Node], settings: Settings, name: str) -> tuple[N
     return rule(settings, name), ()
 
 
-@cache
-def _arrangements() -> Sequence[Arrangement]:
-    """Return the runs of the seeded defects. Each reaches the race that one guard is there for."""
-    try:
-        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - it may fail
-    except (ImportError, AttributeError):
-        return ()  # A defect names what the edit has removed. The check of the defects says so.
-    return list(dict.fromkeys(defect.shown_in for defect in TARGET_DEFECTS))
+def _place(
+    step: Compared, event: Event, context: Hashable, at: int, lead: tuple[Action, ...] = ()
+) -> Place:
+    """Return the state after a step as a place to go on from."""
+    how = kind_of_difference(step.recorded, step.current) if step.differs else None
+    kind = _cause_of(event), step.taken, how, step.is_suspect
+    return Place(kind, context, at, lead, step.differs, step.is_suspect)
 
 
-def _play(trial: Trial, roles: Roles) -> Run:
-    if not trial.turns and trial.arranged is not None:
-        return _arrangements()[trial.arranged].play_for_harm(roles)
-    if not trial.turns:
-        return play_seed(trial.seed, roles)
-    turn = trial.turns[-1]
-    layout, actions = pickle.loads(trial.history)  # noqa: S301 - `watch` has written it
-    # The requests and faults that have led to the edit are the likeliest to meet its effect.
-    focus = focus_of(trial.seed) if turn.seed % 3 else None
-    return go_on(layout, [*actions[: turn.at], *turn.lead], turn.seed, roles, focus)
+def _places_of_follow_up(player: ComparingPlayer, shared: int) -> Iterator[Place]:
+    """Yield the steps that differ in a follow-up.
+
+    The follow-ups of a series share one history of `shared` steps, so the rest is a place's `lead`.
+    """
+    last = max((index for index, step in player.compared.items() if step.differs), default=-1)
+    if last < shared - 1:
+        return
+    surroundings, steps = _Surroundings(), player.played[: last + 1]
+    actions = tuple(played.action for played in steps[shared:])
+    for index, played in enumerate(steps):
+        if played.step is None or played.node is None:
+            continue
+        compared, event = player.compared.get(index), played.step.event
+        # The last shared step counts too, since only now has its guarantee been checked.
+        if index >= shared - 1 and compared is not None and compared.differs:
+            context = surroundings.of(played.node, event, compared)
+            yield _place(compared, event, context, shared, actions[: index + 1 - shared])
+        surroundings.note(played)
 
 
 class _Surroundings:
@@ -303,13 +297,28 @@ class _Surroundings:
             if isinstance(after, Store):
                 self._stores[played.node] = after
 
-    def of(self, node: Address, event: Event) -> Hashable:
-        """Return what last changed a node, and which kinds of copies the event's segment has."""
-        key = _segment_in(event)
+    def of(self, node: Address, event: Event, step: Compared) -> Hashable:
+        """Return what last changed a node, and which kinds of copies the step's segment has."""
+        # A tick names no segment, but the messages that the edit adds to it or omits may do so.
+        subjects = (
+            event,
+            *(differing_messages(step.recorded, step.current) if step.differs else ()),
+        )
+        key = next(filter(None, map(_segment_in, subjects)), None)
         copies = [it.copies[key] for it in self._stores.values() if key and key in it.copies]
         end = max((copy.span.end for copy in copies), default=0)
         kinds = frozenset((copy.status.name, copy.span.end < end) for copy in copies)
         return self._last_change.get(node), kinds
+
+
+def _steps_to_retry(player: ComparingPlayer, count: int, dice: Random) -> Counter[int]:
+    """Draw edited steps. Each path through the edit gets the same share, however rare it was."""
+    by_path: dict[frozenset[str], list[int]] = {}
+    for index, compared in player.compared.items():
+        if isinstance(player.played[index].action, Deliver | Fire):
+            by_path.setdefault(compared.taken, []).append(index)
+    paths = dice.choices([*by_path.values()], k=count) if by_path else []
+    return Counter(map(dice.choice, paths))
 
 
 def _other_events(
@@ -355,47 +364,26 @@ def _once_more(earlier: Played, latest: Event, dice: Random) -> tuple[Action, Ev
     return Fire(action.node, suspects), Tick(now, suspects)
 
 
-def _clearest_difference(
-    played: Sequence[Played], compared: dict[int, Compared]
-) -> Difference | None:
+def _clearest_difference(player: ComparingPlayer) -> Difference:
     """Return the first step that sends other messages, or else the first that differs at all."""
+    compared = player.compared
 
     def sends_the_same(index: int) -> bool:
-        before, after, _, _ = compared[index]
+        before, after = compared[index].recorded, compared[index].current
         return before is None or after is None or before.sends == after.sends
 
-    differing = [index for index, each in compared.items() if each.differs]
-    if not differing:
-        return None
-    index = min(differing, key=sends_the_same)
-    step, found = played[index], compared[index]
+    index = min((index for index, step in compared.items() if step.differs), key=sends_the_same)
+    step, found = player.played[index], compared[index]
     return difference_of(step_text(step), str(step.node), found.recorded, found.current)
-
-
-def _false_guarantee(run: Run) -> str | None:
-    """Say how a message of a run breaks its guarantee, if one does."""
-    try:
-        return next((each.harm for each in with_messages_judged(run).player.breaches), None)
-    except ModelError as error:
-        # The roles have just played this run, so it is a guarantee that no longer fits its message.
-        return f"the guarantees cannot be evaluated: {error.__cause__!r}"
-
-
-def _affected_roles(edit: RuleEdit) -> set[str]:
-    return {role.name for role in fields(Roles) if edit.affects(getattr(Roles(), role.name))}
-
-
-def _roles_in(rules: RuleCopy) -> Roles:
-    return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})
 
 
 def _cause_of(event: Event) -> str:
     return type(getattr(event, "message", event)).__name__
 
 
-def _segment_in(event: Event) -> SegmentId | None:
-    """Return the segment that an event is about, if it names one."""
-    cause = getattr(event, "message", event)
+def _segment_in(subject: Event | Message) -> SegmentId | None:
+    """Return the segment that an event or a message is about, if it names one."""
+    cause = getattr(subject, "message", subject)
     found = getattr(getattr(cause, "segment", None), "id", None) or getattr(
         cause, "segment_id", None
     )

@@ -1,0 +1,166 @@
+"""Compares each step of a run of the target with the step that the recorded roles would take.
+
+A role is a pure function, so the recorded version can be given the same state and the same event.
+The messages that only the edited version sends are the step's *novel* messages. For example, if an
+edited coordinator seals a segment without fencing it, its `RecordSeal` is novel.
+
+Each novel message is checked against its guarantee at once, because a guarantee may become true
+later. A false guarantee is not yet harm, but it is the best hint of where harm may be.
+"""
+
+from collections import Counter
+from dataclasses import fields, replace
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.actions import Action, Envelope, MessageId
+from malachi_model.checker.model.network.message_judge import (
+    RunHistory,
+    each_message_keeps_its_guarantee,
+)
+from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
+from malachi_model.checker.model.network.player import BreachError, Player
+from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.sampling.step_differences import Result, Stepped, result_of
+from malachi_model.checker.versions.rule_copies import RuleCopy
+from malachi_model.checker.versions.rule_edits import RuleEdit
+
+MOST_OF_A_KIND = 40
+"""How many novel messages of one kind have their guarantees checked in a run."""
+
+
+class Compared(NamedTuple):
+    """The results of one step on the recorded and on the edited roles."""
+
+    recorded: Result
+    current: Result
+    taken: frozenset[str]
+    differs: bool
+    novel: tuple[MessageId, ...] = ()
+    is_suspect: bool = False
+    """Whether one of the novel messages breaks its guarantee."""
+
+
+class Versions:
+    """The recorded and the edited roles."""
+
+    def __init__(self, edit: RuleEdit, roles: Roles) -> None:
+        self.edit, self.imported = edit, roles
+        self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
+        affected = {name: getattr(self._current, name) for name in affected_roles(edit)}
+        self.probed = replace(roles, **affected)
+        """The edited roles, which report the probes that they pass."""
+
+    def compare(self, node: Node, event: Event) -> Compared | None:
+        """Take a step on both versions of its role. Return None if the edit has no part in it."""
+        self.edit.taken.clear()
+        current = result_of(self._current.step, node, event)
+        return self.beside_the_recorded(node, event, current) if self.may_differ() else None
+
+    def may_differ(self) -> bool:
+        """Whether the edit can have had a part in the step that the probed roles took last."""
+        return bool(self.edit.taken) or not self.edit.is_all_probed
+
+    def beside_the_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
+        """Compare a step that the edited role has just taken."""
+        taken = self.edit.taken
+        recorded = result_of(self._recorded.step, node, event)
+        differs = recorded != current
+        return Compared(recorded, current, frozenset(taken), differs) if taken or differs else None
+
+
+class ComparingPlayer(Player):
+    """Plays a run on the edited roles, and compares its steps from the one at `start` on."""
+
+    def __init__(self, layout: Layout, versions: Versions, roles: Roles, start: int = 0) -> None:
+        super().__init__(layout, roles)
+        self.versions = versions
+        self.start: float = start
+        self.compared: dict[int, Compared] = {}
+        """The steps in which the edit had a part, by their indices."""
+        self.edited_before: list[int] = []
+        """The indices of the earlier steps in which the edit may have had a part."""
+        self.false_guarantee: str | None = None
+        self.checks_every_message = False
+        """Whether the messages that are not novel are checked too, once a step has differed."""
+        self.has_differed = False
+        self._history: RunHistory | None = RunHistory(self.network, self.truth)
+        self._checked: Counter[str] = Counter()
+
+    def do(self, action: Action) -> Played:
+        """Play an action, and compare its step. Raises BreachError if it breaks an invariant."""
+        self.versions.edit.taken.clear()
+        try:
+            played = super().do(action)
+        except BreachError:
+            self._watch(self.played[-1])
+            raise
+        self._watch(played)
+        return played
+
+    def stop_comparing(self) -> None:
+        """Play the rest of the run at the speed of an ordinary one."""
+        self.start, self._history = float("inf"), None
+
+    def _watch(self, played: Played) -> None:
+        if played.node is None:
+            return
+        self._follow_history(played)
+        index, step, versions = len(self.played) - 1, played.step, self.versions
+        if step is None:
+            return
+        if index < self.start:
+            if versions.may_differ():
+                self.edited_before.append(index)
+            return
+        # Roles without probes do not say whether edited code has run.
+        if versions.may_differ() or self.network.roles is not versions.probed:
+            current = Stepped(step.after, tuple(step.sends))
+            if found := versions.beside_the_recorded(step.before, step.event, current):
+                self.compared[index] = self._with_messages(found, played)
+        if self.checks_every_message and self.has_differed and self.false_guarantee is None:
+            # An edit may also leave a wrong state, from which unedited code sends a false message.
+            any(map(self._is_false, played.sent))
+
+    def _with_messages(self, found: Compared, played: Played) -> Compared:
+        if not found.differs:
+            return found
+        self.has_differed = True
+        known = () if found.recorded is None else found.recorded.sends
+        novel = [sent for sent in played.sent if (sent.id.to, sent.message) not in known]
+        self._checked.update(sent.id.kind for sent in novel)
+        due = (sent for sent in novel if self._checked[sent.id.kind] <= MOST_OF_A_KIND)
+        is_suspect = any(map(self._is_false, due))
+        return found._replace(novel=tuple(sent.id for sent in novel), is_suspect=is_suspect)
+
+    def _follow_history(self, played: Played) -> None:
+        try:
+            if self._history is not None:
+                self._history.observe(played)
+        except Exception as error:  # noqa: BLE001 - it reads states that an edit may reshape
+            self._give_up_guarantees(error)
+
+    def _is_false(self, sent: Envelope) -> bool:
+        """Check the guarantee of a message, and keep the first false one of the run."""
+        if self._history is None:
+            return False
+        try:
+            complaint = each_message_keeps_its_guarantee(self._history, sent)
+        except Exception as error:  # noqa: BLE001 - a guarantee may no longer fit its message
+            self._give_up_guarantees(error)
+            return False
+        self.false_guarantee = self.false_guarantee or complaint
+        return complaint is not None
+
+    def _give_up_guarantees(self, error: Exception) -> None:
+        self._history = None
+        complaint = f"the guarantees cannot be evaluated: {error!r}"
+        self.false_guarantee = self.false_guarantee or complaint
+
+
+def affected_roles(edit: RuleEdit) -> set[str]:
+    """Return the names of the roles that may run edited code."""
+    return {role.name for role in fields(Roles) if edit.affects(getattr(Roles(), role.name))}
+
+
+def _roles_in(rules: RuleCopy) -> Roles:
+    return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})

@@ -1,0 +1,427 @@
+"""Draws a *follow-up*: a short continuation of a run that tries to turn one edited step into harm.
+
+An edit often does something unsafe in half of all runs, and is never punished for it, because the
+harm needs two more things to happen before the next message arrives. For example, an edited
+coordinator seals an empty segment without fencing it. That loses a record only if the `RecordSeal`
+is late, and a producer writes meanwhile. So a follow-up goes through these stages:
+
+1. It chooses a fate for the step's messages, and another for the older ones that are in flight.
+   Each message is delivered, held back or lost. Some kinds of later messages get a bad fate too.
+2. A few events happen: requests, ticks, and faults at the step's node, at the receivers of its
+   messages, or at any other node.
+3. The held messages arrive, and perhaps some more events happen.
+4. The faults end, and the cluster has to heal while it is idle and has one coordinator. Otherwise
+   a request or a second coordinator could do the work of one that is stuck.
+
+Sometimes the missing event has to come before the step. So a follow-up may also begin in a run that
+has been rewound by a few requests. It then repeats the undone requests, ticks and faults at the end
+of stage 2, and so meets the edit again in a state that is a little different.
+
+A follow-up is only a few events long, so that each combination of them is likely to come up. No
+kind of message and no rule is named here: a new design gets the same trouble as the reference.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from enum import Enum, auto
+from itertools import combinations, count
+
+from malachi_model.checker.model.network.actions import (
+    Action,
+    Ask,
+    Deliver,
+    Drop,
+    Elapse,
+    Fire,
+    MessageId,
+    Restart,
+    SetClock,
+    Stop,
+)
+from malachi_model.checker.model.network.mixes import Dice, Mix, kinds_for
+from malachi_model.checker.model.network.rounds import ROUND_MS
+from malachi_model.checker.model.network.service import Serve, Service
+from malachi_model.checker.model.network.traffic import LONGEST_FLOW
+from malachi_model.checker.model.network.victims import Victims
+from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer
+from malachi_model.checker.model.sampling.edit_sizes import Sizes
+from malachi_model.checker.model.sampling.stale_news import draw_stale_news, once_more
+from malachi_model.reference.keyspace import are_buddies
+from malachi_model.reference.target.messages import Operation, Roll
+from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.spec.commands import MergeRanges, SplitRange
+from malachi_model.spec.vocabulary import Broker
+
+
+class Fate(Enum):
+    """What becomes of a message."""
+
+    DELIVERED = auto()
+    HELD = auto()
+    LOST = auto()
+
+
+# The weights of the three fates, in the order of `Fate`.
+FATES_OF_THE_STEP = (3, 5, 2)  # a held message meets the most states that its sender has not seen
+FATES_OF_OLDER = (2, 1, 1)
+
+SPLIT_FATES = 0.25  # each message of the step gets its own fate, so that replicas come to differ
+TROUBLE_FOR_A_RARE_KIND = 0.3
+TROUBLE_FOR_A_COMMON_KIND = 0.06  # if every view were lost, nothing else would happen
+COMMON = 0.04
+"""A kind of message is common if it has more than this share of the messages so far."""
+TROUBLE_AT_ONE_RECEIVER = 0.35
+EVENTS_BEFORE_RELEASE = (1, 1, 2, 2, 3)
+EVENTS_AFTER_RELEASE = (0, 0, 1, 1, 2)
+STALLED_REQUEST = 0.35  # the next events then meet a request that is half done
+MOST_PHASES = 8  # a produce that opens a segment has about so many kinds of messages
+WRITE_TO_NEW_SEGMENTS = 0.3  # much shows only when a segment is sealed, or the next is placed
+RELEASE_IN_REVERSE = 0.5
+AT_THE_SAME_FRONTEND = 0.6  # the step may have left something there that misleads the next request
+AT_AN_UNLISTED_DISK = 0.15
+FALSE_SUSPICION = 0.25
+USUAL_TICKS = (1, 1, 2, 3, 4, 6)
+USUAL_SERIES = (2, 3, 5)
+LONGEST_JUMP_MS = 1 << 40
+HEALTH_CHECKS = 5
+LIVENESS_PHASE = 0.6  # it takes twice as long as all the rest, and safety does not need it
+REQUESTS_AFTER_HEALING = 0.5  # some harm shows only in that no write succeeds any more
+FORGET_REQUESTS = 0.5  # a frontend that still waits would close a segment for a stuck coordinator
+
+
+class FollowUp:
+    """Draws one follow-up of the last step that a player has taken, and plays it."""
+
+    def __init__(self, dice: Dice, player: ComparingPlayer, mix: Mix, sizes: Sizes) -> None:
+        self.dice, self.player, self.mix, self.sizes = dice, player, mix, sizes
+        self.network, self.layout = player.network, player.network.layout
+        self.workload = mix.workload(dice, player.truth)
+        self.victims = Victims(dice, player, mix)
+        self.script: list[Action | Serve] = []
+        """What was drawn, after the steps that the player had taken before."""
+        self._step = player.played[-1]
+        self._aimed = self._messages_of_the_step()
+        self._fate_of_novel = self._draw_fate(FATES_OF_THE_STEP)
+        self._moving: list[MessageId] = []
+        self._held: list[MessageId] = []
+        self._sent = Counter(message_id.kind for message_id in self.network.sent)
+        self._troubles: dict[str, tuple[Fate, Address | None]] = {}
+        """The fate of each kind of later message, and the one receiver to which it is limited."""
+
+    def play(self, undone: Sequence[Action]) -> None:
+        """Play the follow-up, in a run that lacks some `undone` steps. Raises BreachError."""
+        dice = self.dice
+        self._choose_first_fates()
+        self._flow()
+        self._play_events(dice.choice(EVENTS_BEFORE_RELEASE))
+        self._redo(undone)
+        self._release()
+        if undone and not self.player.has_differed:
+            return  # The recorded roles would have done all the same, so there is no harm to find.
+        self._play_events(dice.choice(EVENTS_AFTER_RELEASE))
+        self._release()
+        if dice.chance(LIVENESS_PHASE):
+            self._demand_idle_healing()
+        else:
+            # A record that is lost or repeated may show only in a page.
+            self._ask(dice.choice((self.workload.read_of_the_end(), "consume")), may_stall=False)
+
+    def _play_events(self, number: int) -> None:
+        # About half of the events are requests, and a quarter are faults.
+        weights: dict[Callable[[], None], float] = {
+            self._write: 3,
+            self._read: 1.5,
+            self._change_a_range: 3,
+            self._ask_for_anything: 2.5,
+            self._ask_in_series: 0.7,
+            self._tick: 3,
+            self._move_a_clock: 0.5,
+            self._repeat: 1,
+            self._bring_stale_news: 1,
+            self._fault: 3,
+            self._fault_and_ticks: 2,
+            self._lose_a_disk_once_healthy: 0.6,
+        }
+        for event in self.dice.choices([*weights], [*weights.values()], k=number):
+            event()
+
+    def _redo(self, undone: Sequence[Action]) -> None:
+        """Repeat the requests, ticks and faults among some steps. Their messages are new ones."""
+        for action in undone:
+            if isinstance(action, Ask):
+                self._do(Ask(self._next_request(), action.frontend, action.operation))
+            elif not isinstance(action, Deliver | Drop) and self.network.is_possible(action):
+                self._do(action)
+            self._flow()
+
+    # The fates of messages.
+
+    def _messages_of_the_step(self) -> Sequence[MessageId]:
+        """Return the step's novel messages, or all that it has sent if none is novel."""
+        compared = self.player.compared.get(len(self.player.played) - 1)
+        return (compared and compared.novel) or [sent.id for sent in self._step.sent]
+
+    def _draw_fate(self, weights: Sequence[int]) -> Fate:
+        return self.dice.choices([*Fate], weights)[0]
+
+    def _choose_first_fates(self) -> None:
+        is_split, older = self.dice.chance(SPLIT_FATES), self._draw_fate(FATES_OF_OLDER)
+        siblings = {sent.id for sent in self._step.sent}
+        for message_id in [*self.network.in_flight]:
+            if message_id not in self._aimed:
+                self._meet(message_id, Fate.DELIVERED if message_id in siblings else older)
+            elif is_split:
+                self._meet(message_id, self._draw_fate(FATES_OF_THE_STEP))
+            else:
+                self._meet(message_id, self._fate_of_novel)
+
+    def _meet(self, message_id: MessageId, fate: Fate) -> None:
+        if fate is Fate.LOST:
+            self._do(Drop(message_id))
+        else:
+            (self._held if fate is Fate.HELD else self._moving).append(message_id)
+
+    def _do(self, action: Action) -> None:
+        """Play an action, and let each message that it sends meet its fate."""
+        self.script.append(action)
+        played = self.player.do(action)
+        compared = self.player.compared.get(len(self.player.played) - 1)
+        for message_id, _ in played.sent:
+            # The node may well send its message again, and that must not undo the first one's fate.
+            is_repeat = compared is not None and message_id in compared.novel
+            if is_repeat and any(_is_same_link(message_id, aimed) for aimed in self._aimed):
+                self._meet(message_id, self._fate_of_novel)
+            else:
+                self._meet(message_id, self._later_fate(message_id))
+
+    def _later_fate(self, message_id: MessageId) -> Fate:
+        dice, nodes, kind = self.dice, self.network.nodes, message_id.kind
+        if message_id.sender not in nodes or message_id.to not in nodes:
+            return Fate.DELIVERED  # to keep a request from its frontend would only waste an event
+        if kind not in self._troubles:
+            is_common = self._sent[kind] > COMMON * self._sent.total()
+            rate = TROUBLE_FOR_A_COMMON_KIND if is_common else TROUBLE_FOR_A_RARE_KIND
+            fate = dice.choice((Fate.HELD, Fate.LOST)) if dice.chance(rate) else Fate.DELIVERED
+            only = message_id.to if dice.chance(TROUBLE_AT_ONE_RECEIVER) else None
+            self._troubles[kind] = fate, only
+        fate, only = self._troubles[kind]
+        return fate if only in (None, message_id.to) else Fate.DELIVERED
+
+    def _flow(self) -> None:
+        """Deliver in any order all messages that are not held, and all that they cause."""
+        for _ in range(LONGEST_FLOW):
+            if not self._moving:
+                return
+            self._do(Deliver(self._moving.pop(self.dice.randrange(len(self._moving)))))
+
+    def _flow_part_way(self) -> None:
+        """Deliver messages until a drawn phase of a request would begin, and hold the rest."""
+        phases, seen = self.dice.randint(1, MOST_PHASES), set[str]()
+        for _ in range(LONGEST_FLOW):
+            if not self._moving:
+                return
+            # A phase is all messages of one kind, so the short phases are hit as often as the long.
+            seen.add(self._moving[0].kind)
+            if len(seen) > phases:
+                break
+            self._do(Deliver(self._moving.pop(0)))
+        self._held += self._moving
+        self._moving.clear()
+
+    def _release(self) -> None:
+        """Let the held messages arrive, each with all that it causes, and hold no further ones."""
+        self._fate_of_novel = Fate.DELIVERED
+        for kind, (fate, _) in self._troubles.items():
+            if fate is Fate.HELD:
+                self._troubles[kind] = Fate.DELIVERED, None
+        held, self._held = self._held, []
+        for message_id in reversed(held) if self.dice.chance(RELEASE_IN_REVERSE) else held:
+            self._do(Deliver(message_id))
+            self._flow()
+
+    def _repeat(self) -> None:
+        """Let the message that caused the step, or one that it sent, arrive once more."""
+        cause = self._step.action
+        known = [*self._aimed, *([cause.id] if isinstance(cause, Deliver) else [])]
+        if among_nodes := [each for each in known if each.to in self.network.nodes]:
+            self._do(Deliver(self.dice.choice(among_nodes), is_old=True))
+            self._flow()
+
+    def _bring_stale_news(self) -> None:
+        """Take a node's knowledge back to an earlier time, and let it act on that at a tick."""
+        node = self.dice.choice(self._involved() or self.layout.coordinators)
+        for arrival in draw_stale_news(self.dice, self.player.played, node):
+            self._do(once_more(arrival))
+        self._round([node], self._suspects())
+
+    # Requests.
+
+    def _next_request(self) -> RequestId:
+        """Return the next request of a client that waits for no reply, often of a new client."""
+        calls = self.player.truth.calls
+        for number in count(self.dice.choice((1, 1 + len(calls)))):
+            request = self.player.next_request(f"p{number}")
+            last = calls.get(request._replace(number=request.number - 1))
+            if last is None or last.result is not None:
+                break
+        return request
+
+    def _ask(self, wanted: Operation | str, *, may_stall: bool = True) -> None:
+        """Let a client ask for an operation, or for one of a kind."""
+        dice, request = self.dice, self._next_request()
+        if isinstance(wanted, str):
+            wanted = self.workload.of_kind(wanted, request, dice.choice(self.mix.names))
+        near = [node for node in self._involved() if node in self.layout.frontends]
+        is_near = bool(near) and dice.chance(AT_THE_SAME_FRONTEND)
+        self._do(Ask(request, dice.choice(near if is_near else self.layout.frontends), wanted))
+        if may_stall and dice.chance(STALLED_REQUEST):
+            self._flow_part_way()
+        else:
+            self._flow()
+
+    def _write(self) -> None:
+        if self.dice.chance(WRITE_TO_NEW_SEGMENTS):
+            for segment in [each for each in self.player.truth.listed() if each.seal is None]:
+                self._ask(Roll(segment.id.range_id), may_stall=False)
+        self._ask(self.dice.choice(("produce", "produce", "keys")))
+
+    def _read(self) -> None:
+        self._ask(self.dice.choice((self.workload.read_of_the_end(), "consume", "follow")))
+
+    def _any_kind(self) -> str:
+        return self.dice.choice(kinds_for(self.layout, KINDS))
+
+    def _ask_for_anything(self) -> None:
+        self._ask(self._any_kind())
+
+    def _change_a_range(self) -> None:
+        """Roll, split or merge active ranges, each possible command with the same chance."""
+        commands: list[Operation] = []
+        for name in self.mix.names:
+            topic = self.player.truth.topic(name)
+            blocks = topic.metadata.ranges
+            active = [range_id for range_id in sorted(topic.logs) if topic.is_active(range_id)]
+            commands += [command(each) for each in active for command in (Roll, SplitRange)]
+            pairs = combinations(active, 2)
+            commands += [MergeRanges(a, b) for a, b in pairs if are_buddies(blocks[a], blocks[b])]
+        self._ask(self.dice.choice(commands) if commands else "topic")
+
+    def _ask_in_series(self) -> None:
+        """Ask for the same many times, to get past what a node keeps only the last few of."""
+        dice = self.dice
+        kinds = dice.choice((["produce"], ["produce"], ["produce", "roll"], [self._any_kind()]))
+        for _ in range(self.sizes.count(dice) or dice.choice(USUAL_SERIES)):
+            for kind in kinds:
+                self._ask(kind, may_stall=False)
+
+    # Timers.
+
+    def _suspects(self) -> frozenset[Broker]:
+        return frozenset(self.layout.brokers) & self.network.stopped
+
+    def _round(self, nodes: Iterable[Address], suspects: frozenset[Broker]) -> None:
+        self._do(Elapse(ROUND_MS))
+        for node in nodes:
+            if node not in self.network.stopped:
+                self._do(Fire(node, suspects))
+        self._flow()
+
+    def _control_plane(self) -> list[Address]:
+        return [self._one_of(self.layout.coordinators), *sorted(self.layout.settings.tokens)]
+
+    def _tick(self) -> None:
+        """Let some nodes tick for a while. The messages that are lost stay so, as in an outage."""
+        dice, suspects = self.dice, self._suspects()
+        nodes = dice.choice((self._involved(), self._control_plane(), [*self.network.nodes]))
+        if dice.chance(FALSE_SUSPICION):
+            suspects |= {self.victims.broker()}
+        for _ in range(self.sizes.count(dice) or dice.choice(USUAL_TICKS)):
+            self._round(nodes, suspects)
+
+    def _move_a_clock(self) -> None:
+        """Let time pass, or set the clock of a node forward or back."""
+        dice = self.dice
+        jump = self.sizes.near(dice, LONGEST_JUMP_MS, ROUND_MS) or dice.randint(ROUND_MS, 200)
+        node = self._victim()
+        self._do(dice.choice((Elapse(jump), SetClock(node, jump), SetClock(node, -jump))))
+        self._round([node], self._suspects())
+
+    # Faults.
+
+    def _involved(self) -> list[Address]:
+        """Return the step's node, the sender of its event, and the receivers of its messages."""
+        cause = self._step.action
+        sender = cause.id.sender if isinstance(cause, Deliver) else None
+        named = (self._step.node, sender, *(message_id.to for message_id in self._aimed))
+        return [node for node in dict.fromkeys(named) if node and node in self.network.nodes]
+
+    def _one_of(self, nodes: Sequence[Address]) -> Address:
+        """Return the step's node if it is one of these, or else the first."""
+        return next((node for node in nodes if node == self._step.node), nodes[0])
+
+    def _victim(self) -> Address:
+        """Draw a node that is involved in the step, or any broker: it may have a needed copy."""
+        dice, unlisted = self.dice, self.victims.unlisted()
+        if unlisted and dice.chance(AT_AN_UNLISTED_DISK):
+            return dice.choice(unlisted)
+        anywhere = self.victims.broker()
+        own, involved = self._step.node or anywhere, dice.choice(self._involved() or [anywhere])
+        return dice.choice((own, involved, anywhere, anywhere))
+
+    def _fault(self, node: Address | None = None) -> None:
+        """Let a node restart, or let a broker have a loss that the guarantees cover."""
+        node, victims = node or self._victim(), self.victims
+        fault: Action | None = None
+        if node in self.layout.brokers:
+            losses = (victims.lost_disk, victims.damage, victims.death, lambda _broker: None)
+            fault = self.dice.choice(losses)(Broker(node))
+        fault = fault or Restart(node)
+        if self.network.is_possible(fault):
+            self._do(fault)
+            self._flow()
+
+    def _fault_and_ticks(self) -> None:
+        """Let the control plane begin to deal with a fault, while the messages have their fates."""
+        self._fault()
+        for _ in range(self.dice.choice(USUAL_TICKS) + 1):
+            self._round(self._control_plane(), self._suspects())
+
+    def _lose_a_disk_once_healthy(self) -> None:
+        """Do as an operator: wait for a healthy result, which permits the loss of any one disk."""
+        for _ in range(HEALTH_CHECKS):
+            self._ask("health")
+            if self.player.losses.is_permitted:
+                self._fault(self.victims.broker())
+                return
+            self._round(self._control_plane(), self._suspects())
+
+    # The end.
+
+    def _demand_idle_healing(self) -> None:
+        dice, network, layout = self.dice, self.network, self.layout
+        self.player.stop_comparing()
+        for node in sorted(network.stopped - network.dead):
+            self._do(Restart(node))
+        kept = self._one_of(layout.coordinators)
+        for node in layout.coordinators:
+            if node != kept and network.stopped.isdisjoint((node, kept)):
+                self._do(Stop(node))
+        if dice.chance(FORGET_REQUESTS):
+            for node in layout.frontends:
+                if node != self._step.node and node not in network.stopped:
+                    self._do(Restart(node))
+        plan = Serve(
+            dice.getrandbits(32),
+            self.mix.names,
+            busy_rounds=int(dice.chance(REQUESTS_AFTER_HEALING)),
+            demands_causes=False,
+            begins_idle=True,
+        )
+        self.script.append(plan)
+        Service(self.player, plan).play()
+
+
+def _is_same_link(one: MessageId, other: MessageId) -> bool:
+    """Whether two messages are of one kind, and go from the same sender to the same receiver."""
+    return (one.sender, one.to, one.kind) == (other.sender, other.to, other.kind)

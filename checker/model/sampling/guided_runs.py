@@ -1,0 +1,168 @@
+"""Plays the runs of the target that `near_edit` has chosen.
+
+A trial is one of four things: the random run of a new seed, the scripted run of a seeded defect, a
+long random continuation from a place of an earlier run, or a series of short `follow_ups` from it.
+
+The random ones differ from ordinary runs in two ways. Their sizes and counts lie around the numbers
+in the edit (`edit_sizes`). And they may always lose a disk that is in no replica set, because a
+design must not come to rely on such a disk.
+"""
+
+import pickle
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import cache
+from typing import NamedTuple
+
+from malachi_model.checker.model.defects.target.seeding import Arrangement
+from malachi_model.checker.model.network.actions import Action, Ask
+from malachi_model.checker.model.network.episodes import Episodes
+from malachi_model.checker.model.network.forks import forked
+from malachi_model.checker.model.network.mixes import FOCUSES, Dice, Mix, draw_mix
+from malachi_model.checker.model.network.nodes import Layout, Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import (
+    Run,
+    draw_run,
+    drawer_of,
+    play_script_on,
+)
+from malachi_model.checker.model.network.role_errors import playing
+from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
+from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
+from malachi_model.checker.model.sampling.follow_ups import FollowUp
+from malachi_model.checker.model.sampling.near_edit import Trial
+
+SAME_FOCUS = 0.67  # the requests and faults that have led to the edit are likely to meet its effect
+ROOMY_SEGMENTS = 0.3  # the other runs keep their short segments, which are sealed more often
+REQUESTS_BACK = (1, 1, 2, 3, 4)
+LONGEST_REWIND = 200  # in steps, which each follow-up has to take again
+EVERY_MESSAGE_CHECKED = 0.06  # to check all guarantees triples the time of a run
+
+
+class GuidedRun(NamedTuple):
+    """A finished run, and the script that plays it again."""
+
+    player: ComparingPlayer
+    script: Sequence[Action | Serve]
+    shared: int = 0
+    """How many of its first steps a follow-up shares with the others of its series."""
+
+
+class GuidedRuns:
+    """Plays the trials for one edit."""
+
+    def __init__(self, versions: Versions) -> None:
+        self._versions = versions
+        self._numbers = versions.edit.numbers()
+
+    def play(self, trial: Trial, roles: Roles) -> list[GuidedRun]:
+        """Play the runs of a trial, up to the first that violates an invariant."""
+        if not trial.turns:
+            if trial.arranged is None:
+                return [self._play_seed(trial.seed, roles)]
+            return [self._play_arranged(arrangements()[trial.arranged], roles)]
+        turn = trial.turns[-1]
+        layout, history = _unpacked(trial.history)
+        actions = [*history[: turn.at], *turn.lead]
+        dice = Dice(turn.seed)
+        shared = _rewound(dice, actions) if trial.is_rewound else len(actions)
+        # The steps before the place were compared in the run that this one leaves.
+        player = ComparingPlayer(layout, self._versions, roles, start=shared - 1)
+        if trial.follow_ups:
+            return list(self._follow_up(trial, dice, player, actions[:shared], actions[shared:]))
+        player.checks_every_message = dice.chance(EVERY_MESSAGE_CHECKED)
+        run = go_on(player, actions, dice, self._draw_mix(trial, dice, layout))
+        return [GuidedRun(player, run.script)]
+
+    def _play_seed(self, seed: int, roles: Roles) -> GuidedRun:
+        dice, layout, mix = draw_run(seed)
+        if dice.chance(ROOMY_SEGMENTS):
+            layout = Sizes(self._numbers, layout).roomy(layout)
+        player = ComparingPlayer(layout, self._versions, roles)
+        player.checks_every_message = dice.chance(EVERY_MESSAGE_CHECKED)
+        drawer = drawer_of(dice, player, self._guided(dice, mix, layout))
+        with playing(player, f"the edit-guided run of seed {seed}"):
+            drawer.play()
+        return GuidedRun(player, drawer.script)
+
+    def _play_arranged(self, arrangement: Arrangement, roles: Roles) -> GuidedRun:
+        script = arrangement.script_for_harm(roles)
+        player = ComparingPlayer(arrangement.layout, self._versions, roles)
+        return GuidedRun(player, play_script_on(player, script).script)
+
+    def _follow_up(
+        self,
+        trial: Trial,
+        dice: Dice,
+        base: ComparingPlayer,
+        actions: Sequence[Action],
+        undone: Sequence[Action],
+    ) -> Iterator[GuidedRun]:
+        layout = base.network.layout
+        with playing(base, "the beginning of an edit-guided run"):
+            for action in actions:
+                base.do(action)
+        if base.breaches:
+            yield GuidedRun(base, [played.action for played in base.played])
+            return
+        for _ in range(trial.follow_ups):
+            # A follow-up is too short to wait for a healthy result before each loss. And after a
+            # loss beyond the guarantees, it could demand nothing.
+            mix = replace(
+                self._draw_mix(trial, dice, layout), trusts_health=False, is_reckless=False
+            )
+            player = forked(base)
+            follow_up = FollowUp(dice, player, mix, Sizes(self._numbers, layout))
+            with playing(player, "a follow-up of an edited step"):
+                follow_up.play(undone)
+            yield GuidedRun(player, [*actions, *follow_up.script], len(actions))
+            if player.breaches:
+                return
+
+    def _draw_mix(self, trial: Trial, dice: Dice, layout: Layout) -> Mix:
+        # The focus of a seed's run is its first draw.
+        focus = (Dice(trial.seed) if dice.chance(SAME_FOCUS) else dice).choice(FOCUSES)
+        return self._guided(dice, draw_mix(dice, focus, layout), layout)
+
+    def _guided(self, dice: Dice, mix: Mix, layout: Layout) -> Mix:
+        contents = SizedContents(dice, Sizes(self._numbers, layout))
+        return replace(mix, contents=contents, loses_unlisted_disks=True)
+
+
+def _rewound(dice: Dice, actions: Sequence[Action]) -> int:
+    """Draw one of the last requests of a run, and return how many steps come before it."""
+    recent = range(max(1, len(actions) - LONGEST_REWIND), len(actions))
+    requests = [index for index in recent if isinstance(actions[index], Ask)]
+    return min(requests[-dice.choice(REQUESTS_BACK) :] or recent or [len(actions)])
+
+
+def go_on(player: Player, actions: Sequence[Action], dice: Dice, mix: Mix) -> Run:
+    """Play the beginning of a run, and draw another end: more faults, and a liveness phase."""
+    episodes = Episodes(dice, player, mix)
+    with playing(player, "a run that goes on from an edited step"):
+        episodes.go_on(actions)
+    return Run(player, tuple(episodes.script), episodes.was_due)
+
+
+@cache
+def arrangements() -> Sequence[Arrangement]:
+    """Return the runs of the seeded defects. Each reaches the race that one guard is there for."""
+    try:
+        from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - it may fail
+    except (ImportError, AttributeError):
+        return ()  # A defect names what the edit has removed. The check of the defects says so.
+    return list(dict.fromkeys(defect.shown_in for defect in TARGET_DEFECTS))
+
+
+def packed(player: Player, steps: int) -> bytes:
+    """Return the first steps of a run as a trial's `history`, in a fraction of their memory."""
+    actions = [played.action for played in player.played[:steps]]
+    return zlib.compress(pickle.dumps((player.network.layout, actions)), level=1)
+
+
+def _unpacked(history: bytes) -> tuple[Layout, list[Action]]:
+    found: tuple[Layout, list[Action]] = pickle.loads(zlib.decompress(history))  # noqa: S301 - `packed` has written it
+    return found

@@ -1,0 +1,49 @@
+"""Finds the numbers that an edit brings into the rules, so that runs can try values around them.
+
+For example, an edit adds `MAX_BYTES = 8 * 1024` and the condition `tries > 3`. Its numbers are then
+8192 and 3. Nothing here knows that one is a size and the other a count.
+"""
+
+import ast
+from collections.abc import Iterator
+from contextlib import suppress
+
+from malachi_model.checker.versions.definitions import Definition
+from malachi_model.checker.versions.rule_copies import RuleCopy
+
+SMALLEST = 2
+"""Every run has sizes and counts of 0 and 1."""
+
+
+def numbers_in(definition: Definition | None, module: str, rules: RuleCopy) -> set[int]:
+    """Return the values of the literals and the named constants in a definition."""
+    if definition is None:
+        return set()
+    found = set()
+    for expression in _constant_expressions(definition.node):
+        with suppress(Exception):  # the name may be a local one, or the module may not load
+            value = rules.evaluate(module, ast.unparse(expression))
+            if isinstance(value, int | float) and value >= SMALLEST:
+                found.add(int(value))
+    return found
+
+
+def _constant_expressions(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield the largest constant expressions in some code: `8 * 1024`, but neither 8 nor 1024."""
+    if _is_constant(node):
+        yield node
+    else:
+        for child in ast.iter_child_nodes(node):
+            yield from _constant_expressions(child)
+
+
+def _is_constant(node: ast.AST) -> bool:
+    match node:
+        case ast.Constant():
+            return True
+        case ast.Name(id=name) | ast.Attribute(attr=name):
+            return name.isupper()
+        case ast.BinOp(left=left, right=right):
+            return _is_constant(left) and _is_constant(right)
+        case _:
+            return False

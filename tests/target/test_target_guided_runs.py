@@ -1,0 +1,191 @@
+"""What the edit-guided runs of the target make of an edit: its numbers, messages and follow-ups."""
+
+import pytest
+
+from bench.checkouts import ROOT, Checkout
+from bench.guided_runs import measure_in
+from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk, MessageId
+from malachi_model.checker.model.network.forks import forked
+from malachi_model.checker.model.network.mixes import HEALING, Dice, draw_mix
+from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.random_runs import play_script, play_seed
+from malachi_model.checker.model.network.stage import Stage, batch, kind, small_layout
+from malachi_model.checker.model.network.victims import Victims
+from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
+from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
+from malachi_model.checker.model.sampling.guided_runs import GuidedRuns, packed
+from malachi_model.checker.model.sampling.near_edit import Trial, Turn
+from malachi_model.checker.versions.recorded_rules import current_sources
+from malachi_model.checker.versions.rule_edits import RuleEdit
+from malachi_model.reference.producing import encoded_size
+from malachi_model.reference.target import store
+from malachi_model.reference.target.messages import Tail
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Record
+
+STORE = "target/store.py"
+HIGH_WATER_MARK = "[segment.majority - 1]"
+DATA = ROOT / "tests/data"
+
+
+def edit_of(file, old, new):
+    """Return the edit that replaces some text in today's rules."""
+    sources = current_sources()
+    assert old.encode() in sources[file]
+    return RuleEdit(sources, sources | {file: sources[file].replace(old.encode(), new.encode())})
+
+
+def actions_of(player):
+    return [played.action for played in player.played]
+
+
+@pytest.mark.slow
+def test_the_numbers_of_an_edit_are_those_that_only_one_version_uses():
+    guard = "segment.majority > 7 and len(followers) < 8 * 1024 + SMALL_TAIL_BYTES"
+
+    edit = edit_of(STORE, HIGH_WATER_MARK, f"[0 if {guard} else segment.majority - 1]")
+
+    assert edit.numbers() == [7, 8 * 1024 + store.SMALL_TAIL_BYTES]
+
+
+def test_records_batches_and_counts_are_drawn_on_both_sides_of_a_number():
+    sizes, plain = Sizes([12, 8192], small_layout()), Record(b"k", b"v")
+    record_sizes, lengths = set(), set()
+
+    for dice in map(Dice, range(60)):
+        contents = SizedContents(dice, sizes)
+        record_sizes |= {encoded_size(contents.record(dice, plain)) for _ in range(10)}
+        lengths |= {contents.batch_length(dice, [1]) for _ in range(10)}
+
+    assert {encoded_size(plain), 4097, 8191, 8192, 8193} <= record_sizes
+    assert {1, 11, 12, 13, 25} <= lengths
+
+
+def test_a_disk_in_no_replica_set_may_be_lost_where_no_other_may():
+    stage = Stage(small_layout(brokers=2, replicas=1))
+    stage.produce("a")
+    (listed,), dice = stage.brokers(), Dice(0)
+    mix = replace(draw_mix(dice, HEALING, stage.network.layout), is_reckless=False)
+    victims = Victims(dice, stage.player, replace(mix, loses_unlisted_disks=True))
+
+    (spare,) = victims.unlisted()
+
+    assert (victims.lost_disk(spare), victims.lost_disk(listed)) == (LoseDisk(spare), None)
+
+
+@pytest.mark.slow
+def test_a_fork_goes_on_as_its_origin_would_and_leaves_it_alone():
+    whole = play_seed(3).player
+    actions, middle = actions_of(whole), len(whole.played) // 2
+    origin = play_script(whole.network.layout, actions[:middle]).player
+    untouched = play_script(whole.network.layout, actions[:middle]).player
+
+    fork = forked(origin)
+    for action in actions[middle:]:
+        fork.do(action)
+
+    def state_of(player: Player):
+        return player.played, player.truth, vars(player.network), player.losses.disks
+
+    assert state_of(fork) == state_of(whole)
+    assert state_of(origin) == state_of(untouched)
+
+
+@pytest.fixture(scope="module")
+def early_acknowledgement():
+    """A run on a primary that acknowledges alone, up to the step in which it does so."""
+    versions = Versions(edit_of(STORE, HIGH_WATER_MARK, "[0]"), Roles())
+    stage = Stage(small_layout())
+    stage.begin(batch("a"), hold=kind("Append"))
+    append = Deliver(MessageId("f1", stage.brokers()[0], "Append", 1))
+    player = ComparingPlayer(small_layout(), versions, versions.probed)
+    for action in (*stage.script, append):
+        player.do(action)
+    return player
+
+
+@pytest.mark.slow
+def test_a_novel_message_is_checked_against_its_guarantee_before_any_harm(early_acknowledgement):
+    player = early_acknowledgement
+
+    step = player.compared[len(player.played) - 1]
+
+    assert ([each.kind for each in step.novel], step.is_suspect) == (["Stored"], True)
+    assert player.false_guarantee.startswith("the Stored of ")
+    assert not player.breaches
+
+
+@pytest.mark.slow
+def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknowledgement):
+    player, steps = early_acknowledgement, len(early_acknowledgement.played)
+    versions, layout = player.versions, player.network.layout
+    trial = Trial(0, (Turn(steps, seed=1),), packed(player, steps), follow_ups=8)
+
+    *_, last = GuidedRuns(versions).play(trial, versions.probed)
+
+    assert last.player.breaches
+    assert play_script(layout, last.script, versions.probed).player.breaches == last.player.breaches
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_no_follow_up_harms_the_reference(seed):
+    versions = Versions(edit_of(STORE, HIGH_WATER_MARK, "[segment.majority - 50 + 49]"), Roles())
+    player = play_seed(seed).player
+    steps = max(at for at, played in enumerate(player.played[:200], 1) if played.step)
+    trial = Trial(seed, (Turn(steps, seed),), packed(player, steps), follow_ups=4)
+
+    runs = GuidedRuns(versions).play(trial, versions.probed)
+
+    assert [run.player.breaches for run in runs] == [[]] * 4
+
+
+def healing_one_record(node, event):
+    """A store that takes only the first record of a sealed segment's tail."""
+    tail = getattr(event, "message", None)
+    if isinstance(tail, Tail) and tail.segment.seal is not None:
+        span = tail.span.between(tail.span.start, tail.span.start + 1)
+        event = replace(event, message=replace(tail, span=span))
+    return store.step(node, event)
+
+
+def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
+    stage = Stage(small_layout(), replace(Roles(), store=healing_one_record))
+    stage.produce("a")
+    stage.produce("b", lose=kind("Replicate", to=stage.brokers()[2]))
+    stage.roll(lose=kind("Tail"))
+    segment = stage.segment()
+    disk = segment.replicas[1]
+    stage.do(DamageCopy(disk.broker, segment.id))
+
+    while not stage.network.store_of(disk.broker).copies[segment.id].span.records:
+        stage.tick("c1", lose=kind("Tail", to=stage.brokers()[2]))
+    assert stage.truth.copy_on(disk, segment) is None
+    assert stage.truth.copy_on(segment.replicas[2], segment).span.end < segment.seal.end
+
+    stage.coordinate(lose=kind("Tail", to=stage.brokers()[2]))
+    assert stage.truth.is_whole(disk, segment)
+    assert not stage.truth.damaged
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("guided"))
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("design_changes/harmful-capped-read")
+@pytest.mark.parametrize(
+    "name",
+    [
+        "design_changes/harmful-capped-read",
+        "design_changes/harmful-seal-without-fence",
+        "blind_changes/harmful-keep-closings",
+        "blind_changes/harmful-short-part-ids",
+    ],
+)
+def test_the_guided_runs_alone_find_harm_that_ordinary_runs_miss(copy, name):
+    done = measure_in(copy, DATA / f"{name}.patch")
+
+    assert " broken " in done.stdout, done.stderr
