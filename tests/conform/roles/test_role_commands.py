@@ -15,6 +15,7 @@ from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
+from malachi_model.checker.conform.roles.durability.runs import NAMES
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
@@ -106,7 +107,7 @@ ANSWER = (
         ("print('hello', flush=True); sys.stdin.read()", "write logs to standard error"),
         (ANSWER % {"type": "Done", "in_reply_to": 9, "sends": []}, "in_reply_to of body must be 1"),
         (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [5]}, "sends[0]"),
-        (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [], "revision": 3}, "revision 3"),
+        (ANSWER % {"type": "Done", "in_reply_to": 1, "sends": [], "revision": 9}, "revision 9"),
     ],
     ids=["hangs", "logs", "wrong-id", "nonsense", "later-revision"],
 )
@@ -179,7 +180,8 @@ def test_the_listed_runs_can_be_selected(role, capsys):
     assert run(["conform", "list", "--role", role]) == Exit.OK
 
     rows = dict(line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines()[:-1])
-    assert [name for name, kind in rows.items() if kind == "default"] == default_names([role])
+    default = [*default_names([role]), *(NAMES if role in {"store", "vnode"} else ())]
+    assert [name for name, kind in rows.items() if kind == "default"] == default
     assert rows.keys() >= races_for([role]).keys()
 
 

@@ -39,8 +39,9 @@ def conform(capsys):
 
 
 @pytest.fixture
-def few_faults(monkeypatch):
-    try_few_faults(monkeypatch)
+def few_faults(request, monkeypatch):
+    if not request.node.get_closest_marker("long"):
+        try_few_faults(monkeypatch)
 
 
 def edited_store(tmp_path, *edits):
@@ -150,6 +151,41 @@ def test_a_reply_that_overtakes_a_pending_write_fails(conform):
 
     assert code == Exit.BROKEN
     assert "it sends: b1 -> f1: Stored" in said
+
+
+@pytest.mark.usefixtures("few_faults")
+@pytest.mark.parametrize(("stale", "code"), [("before", Exit.OK), ("first", Exit.BROKEN)])
+def test_an_unsynced_deletion_may_only_take_back_the_latest_step(stale, code, conform, tmp_path):
+    """The store writes an undo file before each change, and commits by deleting that file."""
+    undo = """
+    const undo = path.join(this.root, "undo"), file = path.join(this.root, name);
+    const before = fs.existsSync(file) ? fs.readFileSync(file, "utf8") : null, first = null;
+    this.replace("undo", JSON.stringify([name, STALE]));
+    this.replace(name, values.map((value) => withChecksum(encode(value))).join("\\n"));
+    fs.unlinkSync(undo);
+  }
+  replace(name, text) {
+    const draft = path.join(this.root, "draft");
+    fs.writeFileSync(draft, text);
+    //"""
+    recover = """load() {
+    const undo = path.join(this.root, "undo");
+    if (fs.existsSync(undo)) {
+      const [name, text] = JSON.parse(fs.readFileSync(undo, "utf8"));
+      if (text === null) fs.rmSync(path.join(this.root, name), { force: true });
+      else this.replace(name, text);
+      fs.unlinkSync(undo);
+    }"""
+    argv = edited_store(
+        tmp_path,
+        ("fs.writeFileSync(draft, values", undo.replace("STALE", stale)),
+        ("load() {", recover),
+    )
+
+    ended, said = conform(argv, POWER)
+
+    assert ended == code, said
+    assert ("WARNING power-loss" in said) == (code == Exit.OK)
 
 
 def test_a_program_has_to_finish_at_a_flush(conform, tmp_path):

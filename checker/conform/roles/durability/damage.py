@@ -1,17 +1,18 @@
 """Chooses the bytes to flip and the files to cut, in the folder at the end of a recording.
 
 No file format is known, but the trace shows where each write began and ended. Lengths and checksums
-are usually at the edges of a write, so those bytes get their turns beside values and random bytes.
+are usually at the edges of a write, so those bytes get their turns beside the values of records,
+the fields of a text, and random bytes.
 
 The trace also shows which damage a node cannot tell from a torn write, and need not notice: a cut
 of a file that it writes in place, and a flip in what its last step wrote in place to that file. A
 file that got its content under another name cannot be torn.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
 from random import Random
 from typing import NamedTuple
 
@@ -21,7 +22,13 @@ from malachi_model.checker.conform.roles.durability.sampling import in_turns, sh
 from malachi_model.checker.conform.roles.durability.workloads import MARK
 from malachi_model.checker.support.wording import counted
 
-HEADER_BYTES = 12
+HEADER_BYTES, WORD = 16, 4
+"""Each word of a header counts as a place of its own, so that no field of it is left out."""
+FIELD = re.compile(rb'\b(\w{1,40})"?[:=] ?["\[]*(?=\w)')
+"""A name before its value, in JSON and similar texts."""
+FIELD_PLACES = 6
+FIELD_SEARCH_BYTES = 2**16
+SAMPLED_WRITES = 12
 RANDOM_BYTES = 60
 """How many random bytes of a file are candidates."""
 CUT_SHARE = 6
@@ -96,11 +103,7 @@ def choose_damage(recording: Recording, image: Image, seed: int) -> list[FileDam
 
     most = recording.history.workload.damages
     chosen = in_turns((dice.sample(each, len(each)) for each in cuts), most // CUT_SHARE)
-    # A header is worked through byte by byte, so that no field of it is left out.
-    groups = [
-        list(chain(*of_files)) if place == "header" else in_turns(of_files)
-        for (_, place), of_files in flips.items()
-    ]
+    groups = [in_turns(of_files) for of_files in flips.values()]
     # A test may end before this list does, so the cuts are spread over it.
     others = list(dict.fromkeys(in_turns(groups)))[: most - len(chosen)]
     return in_turns([*(others[at :: CUT_SHARE - 1] for at in range(CUT_SHARE - 1)), chosen])
@@ -110,8 +113,14 @@ def _places(
     data: bytes, writes: Sequence[Written], dice: Random
 ) -> Iterator[tuple[str, list[int]]]:
     """Yield the offsets that may be flipped in a file, by the kind of place."""
-    some = [each.write for each in dice.sample(writes, min(len(writes), HEADER_BYTES))]
-    yield "header", [it.offset + at for it in some for at in range(min(HEADER_BYTES, len(it.data)))]
+    some = [each.write for each in dice.sample(writes, min(len(writes), SAMPLED_WRITES))]
+    for start in range(0, HEADER_BYTES, WORD):
+        # Either end of a word may be the high byte of a length.
+        places = [start + at for at in dice.sample(range(WORD), WORD)]
+        yield (
+            f"header {start}",
+            [it.offset + at for it in some for at in places if at < len(it.data)],
+        )
     yield "trailer", [it.end - back for it in some for back in (1, 2) if back <= len(it.data)]
 
     values, at = [], data.find(MARK)
@@ -119,6 +128,14 @@ def _places(
         values.append(at + len(MARK) + 1)
         at = data.find(MARK, at + 1)
     yield "value", dice.sample(values, min(len(values), RANDOM_BYTES))
+
+    fields: dict[bytes, list[int]] = defaultdict(list)
+    for field in FIELD.finditer(data, 0, FIELD_SEARCH_BYTES):
+        fields[field[1]].append(field.end())
+    one_of_each = [dice.choice(offsets) for offsets in fields.values()]
+    dice.shuffle(one_of_each)
+    for place in range(FIELD_PLACES):
+        yield f"field {place}", one_of_each[place::FIELD_PLACES]
 
     size = len(data)
     anywhere = dice.sample(range(size), min(size, 20 * RANDOM_BYTES))

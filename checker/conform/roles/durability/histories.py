@@ -128,6 +128,11 @@ class History:
         after, _ = self.shadow.follow(node, event, sends)
         self._note_single(node, after, sent_before)
 
+    def without_last_promise(self, moment: Moment) -> Moment:
+        """Return a moment that also allows the states which its latest promise has ruled out."""
+        earlier = next(it.before for it in self.turns if it.after.promises == moment.promises)
+        return replace(earlier, step=moment.step, states=(*moment.states, *earlier.states))
+
     def _begin(self, step: Step) -> Node:
         """Return the state from which a step begins. Before a `Start`, the node gets an `Init`."""
         node, self._answers = self.states[-1], []

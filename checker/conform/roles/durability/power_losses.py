@@ -5,8 +5,9 @@ At each such point we try the losses that expose the known kinds of bugs: nothin
 a kill; all that is unsynced is lost; only contents are lost, or only names; a single change is lost
 while later ones survive; and the last write is torn.
 
-An undone deletion is tried apart from the others, because it only gives a warning. SQLite's default
-configuration commits by a deletion that it does not sync, and is commonly taken as durable.
+An undone deletion is tried apart from the others. If it only takes back the latest commit, it gives
+a warning: SQLite's default configuration commits by a deletion that it does not sync, and is
+commonly taken as durable.
 """
 
 from collections import defaultdict
@@ -26,6 +27,7 @@ from malachi_model.checker.conform.roles.durability.histories import Moment, Tur
 from malachi_model.checker.conform.roles.durability.operations import Answer, Operation
 from malachi_model.checker.conform.roles.durability.recordings import Recording
 from malachi_model.checker.conform.roles.durability.sampling import in_turns, shape_of
+from malachi_model.checker.conform.roles.durability.workloads import is_large
 from malachi_model.checker.model.network.wording import envelope_text
 from malachi_model.checker.support.wording import counted
 
@@ -49,10 +51,13 @@ def choose_crashes(recording: Recording, seed: int) -> list[Crash]:
     """Return the crashes to try. Those at a promise come first, since they are easiest to read."""
     workload, dice = recording.history.workload, Random(seed)  # noqa: S311 - it has to be repeatable
     groups: dict[Hashable, dict[int, list[Crash]]] = defaultdict(lambda: defaultdict(list))
+    large_steps = {at for at, step in enumerate(recording.history.steps) if is_large(step)}
     for kind, crash in _distinct_crashes(recording):
-        # In a short workload, each step promises something else.
-        own = crash.moment.step if crash.is_at_promise and not workload.is_long else None
-        groups[crash.is_at_promise, kind, own][crash.moment.step].append(crash)
+        # In a short workload, each step promises something else. A large record may be split.
+        step = crash.moment.step
+        is_special = (crash.is_at_promise and not workload.is_long) or step in large_steps
+        own = step if is_special else None
+        groups[crash.is_at_promise, kind, own][step].append(crash)
 
     ordered = []
     for by_step in groups.values():

@@ -204,22 +204,35 @@ class DurabilityTest:
             outcome.note("io_uring was switched off, because strace cannot show its writes")
         crashes = power_losses.choose_crashes(recording, self._seed)
         for crash, folder, files in power_losses.with_folders(recording, crashes):
-            if outcome.problem is not None and self._excuse(recording, crash):
-                continue  # One warning is enough.
-            if (harm := self._recover(recording.history, folder, crash.moment)) is None:
-                outcome.tried += 1
-                continue
-            outcome.problem = self._smallest(recording, crash, files, harm)
+            problem = self._try_crash(recording, crash, folder, files, outcome.problem is not None)
+            outcome.tried += problem is None
+            outcome.problem = problem or outcome.problem
             if outcome.has_failed:
                 return
         if recording.error is not None:
             outcome.problem = _wrong_answer(recording.history, recording.error)
 
+    def _try_crash(
+        self, recording: Recording, crash: Crash, folder: Image, files: FileSystem, is_warned: bool
+    ) -> Problem | None:
+        """Return the problem of a crash, if it has one. One warning is enough for a run."""
+        variants = [crash]
+        if crash.undoes_deletion:
+            # Nothing excuses a deletion whose loss does more than take back the latest commit.
+            lenient = recording.history.without_last_promise(crash.moment)
+            variants.insert(0, replace(crash, moment=lenient, undoes_deletion=False))
+        for variant in variants:
+            if is_warned and self._excuse(recording, variant):
+                continue
+            if (harm := self._recover(recording.history, folder, variant.moment)) is not None:
+                return self._smallest(recording, variant, files, harm)
+        return None
+
     def _excuse(self, recording: Recording, crash: Crash) -> str:
         if crash.is_at_promise and crash.loss == Loss() and not recording.mapped:
             return ""  # A kill does the same.
         if crash.undoes_deletion and not self._is_strict:
-            return "only a deletion was not synced"
+            return "it commits by a deletion that it does not sync"
         return self._old_revision()
 
     def _smallest(

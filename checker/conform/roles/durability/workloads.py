@@ -98,6 +98,12 @@ def healing(segment: Segment, span: Span, moves: int = 0) -> Event:
     return arrival(PEERS[0].broker, m.Tail(sealed, span, "c1"))
 
 
+def is_large(step: Step) -> bool:
+    """Whether a step brings the large record."""
+    messages = (event.message for event in step if isinstance(event, Delivery))
+    return any(isinstance(it, m.Replicate) and it.span.size >= LARGE_BYTES for it in messages)
+
+
 def _replicate(segment: Segment, span: Span) -> Event:
     return arrival(segment.primary.broker, m.Replicate(segment, span))
 
@@ -249,8 +255,8 @@ def _joining(layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
 
 WORKLOADS: Mapping[str, tuple[Workload, ...]] = {
     "store": (
-        Workload(OWN.broker, _store_life, power_losses=180, damages=130),
-        Workload(OWN.broker, _long_store_life, power_losses=50, damages=24, is_long=True),
+        Workload(OWN.broker, _store_life, power_losses=170, damages=140),
+        Workload(OWN.broker, _long_store_life, power_losses=60, damages=24, is_long=True),
     ),
     "vnode": (
         Workload("v1", _vnode_life, power_losses=160, damages=100),
