@@ -21,7 +21,10 @@ class Transfer:
     """Where the copy ends when it is complete."""
     tries: int
     ticks_left: int
-    """For how long it counts as under way. At 0, the next source may be asked."""
+    """For how long it counts as under way. At 0, the next source may be asked.
+
+    Below 0, it says for how many ticks the transfer has been waiting for its next try.
+    """
     age: int = 0
     """How many ticks ago it was started."""
 
@@ -73,6 +76,8 @@ def _review(
             is_queued = may_be_queued(transfer, arrived)
             left = settings.healing_patience if is_queued else transfer.ticks_left - 1
             unfinished[segment_id] = replace(transfer, ticks_left=left, age=transfer.age + 1)
+        else:
+            unfinished[segment_id] = replace(transfer, ticks_left=transfer.ticks_left - 1)
     # The window follows what the links carry, so a long backlog heals fast where they are fast.
     return Map(unfinished), settings.healing_window * (1 + len(arrived))
 
@@ -97,7 +102,10 @@ def _start(
     }
     started = []
     # Those with the fewest tries go first, or copies that cannot arrive would hold up all others.
-    for segment_id in sorted(tries, key=lambda each: tries[each]):
+    # But each tick of waiting makes up for one try. A busy cluster always has new copies to send,
+    # and a transfer that was lost once would stay behind them for ever.
+    waited = {key: -transfer.ticks_left for key, transfer in failed.items()}
+    for segment_id in sorted(tries, key=lambda each: tries[each] - waited.get(each, 0)):
         if len(under_way) >= window:
             break
         # The sources take turns, because any one of them may be cut off from the broker.

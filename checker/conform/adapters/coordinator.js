@@ -299,7 +299,11 @@ class Pacer {
   /** Those of the wanted tails that leave at this tick, each with its one source. */
   tick(wanted, copies) {
     const arrived = this.forgetArrived(copies);
-    for (const transfer of this.underWay()) {
+    for (const transfer of this.transfers.values()) {
+      if (transfer.ticksLeft <= 0) {
+        transfer.ticksLeft -= 1; // below 0, it counts the ticks of waiting for the next try
+        continue;
+      }
       // It may be behind an earlier transfer on a slow link. A later one says nothing about it.
       const mayBeQueued = arrived.some(({ age }) => age >= transfer.age);
       transfer.ticksLeft = mayBeQueued ? this.patience : transfer.ticksLeft - 1;
@@ -329,16 +333,19 @@ class Pacer {
   forgetUnwanted(wanted) {
     const keys = new Set(wanted.map(({ segment }) => keyOf(segment.id)));
     for (const [key, { ticksLeft }] of this.transfers) {
-      if (ticksLeft === 0 && !keys.has(key)) this.transfers.delete(key);
+      if (ticksLeft <= 0 && !keys.has(key)) this.transfers.delete(key);
     }
   }
 
-  /** The fewest tries go first, so that a tail which never arrives does not block the rest. */
+  /**
+   * The fewest tries go first, so that a tail which never arrives does not block the rest. Each
+   * tick of waiting makes up for one try, so that new segments do not block a retry for ever.
+   */
   queueOf(wanted) {
-    const triesOf = (tail) => this.transferOf(tail).tries;
+    const rankOf = (tail) => this.transferOf(tail).tries + this.transferOf(tail).ticksLeft;
     return wanted
-      .filter((tail) => this.transferOf(tail).ticksLeft === 0)
-      .sort((a, b) => triesOf(a) - triesOf(b) || compareIds(a.segment.id, b.segment.id));
+      .filter((tail) => this.transferOf(tail).ticksLeft <= 0)
+      .sort((a, b) => rankOf(a) - rankOf(b) || compareIds(a.segment.id, b.segment.id));
   }
 
   /** The sources take turns, because any one may be cut off from the broker. */
