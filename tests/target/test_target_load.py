@@ -77,6 +77,17 @@ def test_todays_roles_have_none_of_those_faults(fault):
         assert (run.was_due, run.broken) == (True, set())
 
 
+@pytest.mark.slow
+def test_a_retry_does_not_stay_behind_new_transfers_for_ever():
+    """[TGT-65]"""
+    layout = replace(small_layout(healing_window=1, healing_patience=1), coordinators=("c1",))
+    scripts = [[Serve(seed, ("t",), heals_under_load=True)] for seed in range(3)]
+
+    assert not any(play_script(layout, script).broken for script in scripts)
+    with edited("pacing", " - waited.get(each, 0)", ""):
+        assert {"healing_finishes"} in (play_script(layout, script).broken for script in scripts)
+
+
 def test_revision_2_keeps_its_own_demands():
     layout = replace(FAULTS["racks"][0], revision=2)
 

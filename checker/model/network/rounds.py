@@ -29,6 +29,8 @@ ROUND_MS = 10
 """How far the clocks advance in a round."""
 LEAST_CAPACITY = 4
 """Consumers make progress if each link carries so many messages in a tick."""
+HOPS = 20
+"""If all messages take the same time, so many can follow one another between two ticks."""
 MOST_MESSAGES = 20_000
 """A round with more messages is taken for one that never ends."""
 STORM = 1_000
@@ -143,3 +145,9 @@ class Rounds:
             self._calm_a_storm()
         for message_id in list(self.network.in_flight):
             self._deliver_or_lose(message_id)
+
+    def deliver_in_order(self) -> None:
+        """Deliver all messages in the order in which they were sent, as equally fast links do."""
+        for _ in range(HOPS):
+            self.deliver_one_hop()
+        self.deliver()

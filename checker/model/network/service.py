@@ -33,7 +33,13 @@ from malachi_model.checker.model.network.batches import is_unavailable
 from malachi_model.checker.model.network.cost_invariants import RUN_COST_INVARIANTS
 from malachi_model.checker.model.network.judge import breaches_of
 from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.rounds import LEAST_CAPACITY, Link, PlannedLoss, Rounds
+from malachi_model.checker.model.network.rounds import (
+    HOPS,
+    LEAST_CAPACITY,
+    Link,
+    PlannedLoss,
+    Rounds,
+)
 from malachi_model.checker.model.network.service_conditions import Conditions
 from malachi_model.checker.model.network.service_invariants import (
     BACKLOG_INVARIANTS,
@@ -89,10 +95,10 @@ BACKLOG_ROUNDS = 20
 """Healing, retention and the sweep have to be done after the grace period and so many rounds."""
 MOST_STEPS_BETWEEN_REQUESTS = 12
 """A request takes about so many messages, so the next one can begin at any point of it."""
+LOADS = (1, 2)
+"""How many new copies healing gets in each round. Two are more than the smallest window."""
 MOST_SEGMENTS_PER_ROUND = 6
 """A steady load writes and seals up to so many segments in a round."""
-HOPS = 20
-"""While producers compete, so many messages can follow one another between two ticks."""
 CROWDS = (3, 4, 5)
 """How many producers compete. If they take turns, five need about half of `LEAST_TIMEOUT`."""
 TURNS = 2
@@ -165,8 +171,10 @@ class Service:
         self.rounds = Rounds(player, self.dice, self.conditions)
         self.live, self.dead = self.conditions.live, self.conditions.dead
         self.frontends = self.conditions.frontends
-        self._membership = self.truth.memberships[-1]
-        """The brokers after the rounds of recovery. No request can count on a later newcomer."""
+        self._members = self.truth.members()
+        """The brokers that every vnode knows. No request can count on one that is just joining."""
+        self._retired = self.truth.retired
+        """The brokers that were retired by the end of the rounds of recovery."""
         self.is_due = False
         """Whether liveness is required. It is decided after the rounds of recovery."""
         self._waiting_rounds = 0
@@ -197,12 +205,13 @@ class Service:
         return self.is_due
 
     def _demand_service(self, *, is_faultless: bool) -> None:
-        self._membership = self.truth.memberships[-1]
+        self._members, self._retired = self.truth.members(), self.truth.retired
         if self.plan.begins_idle:
             self._work_off_backlog(partial(self._round, ()))
         for _ in range(self.plan.busy_rounds):
             self._round(CLIENTS * 2 if is_faultless else CLIENTS)
         self._work_off_backlog(partial(self._round, self._writes()))
+        self._members = self.truth.members()
         if self.truth.terms.reports_health:
             self._ask_for_health()
         if self.plan.cuts_off_a_primary and not is_faultless:
@@ -287,7 +296,7 @@ class Service:
 
     def _answered(self, call: Call, unreachable: frozenset[Broker] = frozenset()) -> Answered:
         """Return a call with the brokers that the cluster could have used for it."""
-        terms, members = self.truth.terms, self.truth.members(self._membership)
+        terms, members = self.truth.terms, self._members
         down = members & (self.dead | unreachable)
         return Answered(
             call,
@@ -295,7 +304,7 @@ class Service:
             down=down if terms.counts_domains_of_dead_brokers else frozenset(),
             # Since the rounds of recovery, every node has known which brokers are dead. So the
             # cluster could have refused any later retirement that does harm.
-            retired=self._membership.retired if terms.retires_only_spare_brokers else None,
+            retired=self._retired if terms.retires_only_spare_brokers else None,
         )
 
     def _ask(self, frontend: Address, operation: Operation, client: str = WRITER) -> Result | None:
@@ -335,7 +344,7 @@ class Service:
         breaches = list(breaches_of(invariants, self.truth, subject))
         if not breaches:
             return
-        # During the phase, an operator may have retired live brokers and left the dead ones.
+        # Before revision 3, an operator could retire the live brokers and leave the dead ones.
         is_excusable = not self.truth.terms.retires_only_spare_brokers
         if not is_excusable or self.conditions.can_open_segments(self.dead):
             self.player.fail(*breaches)
@@ -423,7 +432,8 @@ class Service:
             return
         slow = dice.choice(brokers)
         self._ask(frontend, Roll(segment.id.range_id))
-        busy_round = partial(self._busy_round, frontend, segment.id.range_id, slow)
+        load = dice.choice(LOADS)
+        busy_round = partial(self._busy_round, frontend, segment.id.range_id, slow, load)
         busy_round()  # so that the newer work is there from the start
         is_held = segment.id in self.truth.stores[slow].copies  # an earlier expiry may have hit it
         if not is_held or not self.conditions.would_be_met_without(slow):
@@ -438,16 +448,19 @@ class Service:
         self.rounds.planned_loss = None
         self._work_off_backlog(busy_round)
 
-    def _busy_round(self, frontend: Address, range_id: RangeId, slow: Broker) -> None:
-        """Play a round in which segments are written and sealed before the slow broker acts."""
+    def _busy_round(self, frontend: Address, range_id: RangeId, slow: Broker, load: int) -> None:
+        """Play a round in which the slow broker misses the records of `load` new segments."""
         self.rounds.fire(self.network.nodes)
-        self.rounds.deliver_past(slow)
+        self.rounds.deliver_in_order()
+        missed = 0
         for _ in range(MOST_SEGMENTS_PER_ROUND):
             self._ask_past(slow, frontend, self._batch())
             head = self.truth.log(range_id).head
             self._ask_past(slow, frontend, Roll(range_id))
-            if head is None or slow in {disk.broker for disk in head.replicas[1:]}:
-                break  # one segment that the slow broker has missed is enough, and costs less
+            # A broker can miss records only as a follower. Without a head, nothing was written.
+            missed += head is None or slow in {disk.broker for disk in head.replicas[1:]}
+            if missed == load:
+                break
         self.rounds.deliver_past(slow)
 
     def _ask_past(self, slow: Broker, frontend: Address, operation: Operation) -> None:

@@ -21,6 +21,7 @@ from malachi_model.reference.target import closing, coordinator
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.coordinator import Coordinator, Stepped
 from malachi_model.reference.target.events import Delivery, Tick
+from malachi_model.reference.target.pacing import Transfer
 from malachi_model.reference.target.ring import routed
 from malachi_model.reference.target.values import Segment
 from malachi_model.spec.maps import Map
@@ -280,3 +281,18 @@ def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
         for broker, transfers in node.transfers.items()
     )
     return coordinator.step(replace(node, transfers=ageless), event)
+
+
+@seeded(133, Tick, load_runs.healing_through_a_small_window, service.healing_finishes)
+def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-65] A lost transfer is tried again only when no new segment waits for the window."""
+
+    def without_waiting(transfer: Transfer) -> Transfer:
+        # As the oldest transfer with one tick left, it runs out anew at each tick.
+        return transfer if transfer.ticks_left > 0 else replace(transfer, ticks_left=1, age=1 << 30)
+
+    forgetful = Map(
+        (broker, Map((segment_id, without_waiting(it)) for segment_id, it in transfers.items()))
+        for broker, transfers in node.transfers.items()
+    )
+    return coordinator.step(replace(node, transfers=forgetful), event)

@@ -48,6 +48,9 @@ def _one_record(stage: Stage) -> None:
 
 
 busy_healing = Arrangement(small_layout(), _one_coordinator, replace(PLAN, heals_under_load=True))
+healing_through_a_small_window = replace(
+    busy_healing, layout=small_layout(healing_window=1, healing_patience=1)
+)
 crowd = Arrangement(
     small_layout(segment_max_bytes=100), _one_record, replace(PLAN, serves_a_crowd=True)
 )
