@@ -35,6 +35,11 @@ def test_the_true_roles_survive_the_run_of_a_defect(name):
     assert played.was_due
 
 
+def test_each_arranged_run_has_a_name_of_its_own():
+    for defect in TARGET_DEFECTS:
+        assert ARRANGEMENTS[defect.shown_in.arrange.__name__] == defect.shown_in, defect.name
+
+
 def test_every_invariant_is_seen_to_fail():
     assert {each.caught_by for each in TARGET_DEFECTS} == set(INVARIANTS)
 

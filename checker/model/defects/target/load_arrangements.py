@@ -1,19 +1,18 @@
 """The runs about policies, racks and load. Most of their work is in the liveness phase."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.model.defects.target.arrangements import BIND
-from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
+from malachi_model.checker.model.defects.target.seeding import LIGHT_LOAD, Arrangement, arranged
 from malachi_model.checker.model.network.actions import Elapse, Stop
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.stage import TOPIC, Stage, small_layout
+from malachi_model.checker.model.network.stage import Stage
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker
 
 HOUR_MS = 3_600_000
-PLAN = Serve(0, (TOPIC,))
 THREE_RACKS = Policy("rack", 3)
 
 
@@ -31,37 +30,37 @@ def paused_coordinator(stage: Stage) -> None:
     stage.tick("c1")
 
 
-def _one_coordinator(stage: Stage) -> None:
-    """Only one coordinator runs, so no other makes up for its mistakes."""
+@arranged(replace(LIGHT_LOAD, heals_under_load=True))
+def busy_healing(stage: Stage) -> None:
+    """A transfer is lost in a busy cluster, and no second coordinator makes up for that."""
     stage.do(Stop("c2"))
 
 
-def _two_dead_brokers(stage: Stage) -> None:
-    """Two of five brokers die, and nobody retires them."""
+@arranged(replace(LIGHT_LOAD, heals_under_load=True), healing_window=1, healing_patience=1)
+def healing_through_a_small_window(stage: Stage) -> None:
+    """A transfer is lost, while new segments fill the only coordinator's window at each tick."""
+    stage.do(Stop("c2"))
+
+
+@arranged(replace(LIGHT_LOAD, serves_a_crowd=True), segment_max_bytes=100)
+def crowd(stage: Stage) -> None:
+    """Several producers compete for one range, and each batch fills a segment."""
+    stage.produce("a")
+
+
+@arranged(replace(LIGHT_LOAD, retires_brokers=True), brokers=5)
+def retirement_beside_the_dead(stage: Stage) -> None:
+    """Two of five brokers die, and an operator tries to retire the live ones."""
     for broker in ("b4", "b5"):
         stage.do(Stop(Broker(broker), is_final=True))
 
 
-def _one_record(stage: Stage) -> None:
-    """A producer writes one record, and nothing fails."""
+@arranged(
+    replace(LIGHT_LOAD, retires_brokers=True), brokers=5, racks="aaabc", default_policy=THREE_RACKS
+)
+def retirement_of_a_rack(stage: Stage) -> None:
+    """An operator tries to retire the only broker of a rack that a policy needs."""
     stage.produce("a")
-
-
-busy_healing = Arrangement(small_layout(), _one_coordinator, replace(PLAN, heals_under_load=True))
-healing_through_a_small_window = replace(
-    busy_healing, layout=small_layout(healing_window=1, healing_patience=1)
-)
-crowd = Arrangement(
-    small_layout(segment_max_bytes=100), _one_record, replace(PLAN, serves_a_crowd=True)
-)
-retirement_beside_the_dead = Arrangement(
-    small_layout(5), _two_dead_brokers, replace(PLAN, retires_brokers=True)
-)
-retirement_of_a_rack = Arrangement(
-    small_layout(5, "aaabc", default_policy=THREE_RACKS),
-    _one_record,
-    replace(PLAN, retires_brokers=True),
-)
 
 
 @arranged(brokers=4, racks="abca", default_policy=THREE_RACKS)
@@ -70,11 +69,19 @@ def spare_beside_a_dead_rack(stage: Stage) -> None:
     stage.do(Stop(Broker("b3"), is_final=True))
 
 
-def _disagreement(seed: int) -> Arrangement:
-    layout = small_layout(4, "aabc", grace=2, default_policy=Policy("rack"))
-    return Arrangement(layout, _one_record, replace(PLAN, seed=seed, suspects_a_live_broker=True))
+def _with_a_false_suspicion(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a run on three racks. The seed decides which nodes suspect the live broker."""
+    plan = replace(LIGHT_LOAD, seed=seed, suspects_a_live_broker=True)
+    return arranged(plan, brokers=4, racks="aabc", grace=2, default_policy=Policy("rack"))
 
 
-# The seed of the plan decides which nodes suspect the live broker.
-frontend_suspects_a_rack = _disagreement(0)
-coordinators_suspect_a_rack = _disagreement(3)
+@_with_a_false_suspicion(seed=0)
+def frontend_suspects_a_rack(stage: Stage) -> None:
+    """A frontend keeps suspecting the only broker of a rack, which the coordinators reach."""
+    stage.produce("a")
+
+
+@_with_a_false_suspicion(seed=3)
+def coordinators_suspect_a_rack(stage: Stage) -> None:
+    """The coordinators keep suspecting the only broker of a rack, which the frontends reach."""
+    stage.produce("a")

@@ -25,6 +25,8 @@ Role = Literal["frontend", "store", "vnode", "coordinator"]
 Mistake = TypeVar("Mistake", bound=Callable[[Any, Any], Any])
 AnyNode = TypeVar("AnyNode", bound=Node)
 AnyMessage = TypeVar("AnyMessage", bound=Message)
+LIGHT_LOAD = Serve(0, (TOPIC,))
+"""The liveness phase of most arranged runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +35,7 @@ class Arrangement:
 
     layout: Layout
     arrange: Callable[[Stage], None]
-    plan: Serve = Serve(0, (TOPIC,))  # noqa: RUF009 - it is frozen
+    plan: Serve = LIGHT_LOAD
     """The liveness phase that follows."""
 
     def play(self, roles: Roles, who: str) -> Run:
@@ -62,9 +64,12 @@ class Arrangement:
         ]
 
 
-def arranged(**settings: Any) -> Callable[[Callable[[Stage], None]], Arrangement]:  # noqa: ANN401 - of `small_layout`
+def arranged(
+    plan: Serve = LIGHT_LOAD,
+    **settings: Any,  # noqa: ANN401 - of `small_layout`
+) -> Callable[[Callable[[Stage], None]], Arrangement]:
     """Turn a function into an arrangement, on a small cluster with these settings."""
-    return lambda arrange: Arrangement(small_layout(**settings), arrange)
+    return lambda arrange: Arrangement(small_layout(**settings), arrange, plan)
 
 
 @dataclass(frozen=True, slots=True)
