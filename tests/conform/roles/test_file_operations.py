@@ -155,6 +155,20 @@ def test_a_sync_misses_a_write_that_overlaps_it():
     assert [each.data for each in unsynced if isinstance(each, Write)] == [b"y"]
 
 
+def test_unknown_calls_and_threads_that_end_in_a_call_are_passed_over():
+    trace = r"""1 syscall_0x1c4(0x3, 0x1) = 0
+1 write(4<anon_inode:[eventfd]>, "\x01", 1) = 1
+2 ???( <unfinished ...>
+3 read(0, <unfinished ...>
+2 <... ??? resumed>) = ?
+3 <... read resumed> <unfinished ...>) = ?
+"""
+    translator = Translator("/d", "pipe:[1]")
+    translator.follow(read_calls(trace.splitlines(keepends=True)))
+
+    assert translator.operations == []
+
+
 def test_appends_are_lost_from_the_end_and_a_header_is_lost_alone():
     files = after([Write(1, "a", 8, b"x", 8), Write(1, "a", 0, b"h", 9), Write(1, "a", 9, b"y", 9)])
 

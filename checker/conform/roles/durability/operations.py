@@ -133,7 +133,9 @@ class Translator:
             OTHERS: self._note_other,
         }
         by_name = {name: handler for names, handler in handlers.items() for name in names}
-        for call in sorted((each for each in calls if each.has_succeeded), key=self._line_of):
+        # strace also shows the calls that are too new for it to know, whatever it is told.
+        known = (each for each in calls if each.has_succeeded and each.name in by_name)
+        for call in sorted(known, key=self._line_of):
             by_name[call.name](call, self._threads.setdefault(call.thread, Thread()))
 
     def _line_of(self, call: Call) -> int:

@@ -20,10 +20,10 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 UNFINISHED = " <unfinished ...>"
-RESUMED = re.compile(r"<\.\.\. \w+ resumed>")
+RESUMED = re.compile(r"<\.\.\. [\w?]+ resumed>")
 NAME = re.compile(r"(\w+)\(")
 NUMBER = re.compile(r"-?(0x[0-9a-f]+|[0-9]+)")
-DESCRIPTOR = re.compile(r"(-?\w+)(?:<([\\x0-9a-f]*)[^>]*>)?")
+DESCRIPTOR = re.compile(r"(-?\w+)(?:<((?:\\x[0-9a-f]{2})*)[^>]*>)?")
 PUNCTUATION = re.compile(r"[][(){},]")
 
 
