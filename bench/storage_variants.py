@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.checkouts import COMMAND, ROOT
-from malachi_model.checker.conform.roles.durability.runs import NAMES
+from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
 from malachi_model.checker.support.exits import Exit
 
 STORES = ROOT / "tests/data/storage"

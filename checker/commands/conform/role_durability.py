@@ -6,8 +6,7 @@ from itertools import count
 from pathlib import Path
 
 from malachi_model.checker.conform.reports.terminal import last_lines
-from malachi_model.checker.conform.roles.durability.file_system import write_image
-from malachi_model.checker.conform.roles.durability.runs import (
+from malachi_model.checker.conform.roles.durability.fault_injection import (
     DAMAGED_FILES,
     KILLS,
     NAMES,
@@ -16,6 +15,7 @@ from malachi_model.checker.conform.roles.durability.runs import (
     Outcome,
     Subject,
 )
+from malachi_model.checker.conform.roles.durability.file_system import write_image
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import progress_line
 

@@ -26,7 +26,7 @@ from malachi_model.checker.conform.reports.markdown import WIDTH
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.reports.terminal import last_lines
 from malachi_model.checker.conform.roles import default_runs, trials
-from malachi_model.checker.conform.roles.durability import runs as durability
+from malachi_model.checker.conform.roles.durability import fault_injection as durability
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.programs import (

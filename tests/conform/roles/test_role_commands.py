@@ -15,7 +15,7 @@ from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
-from malachi_model.checker.conform.roles.durability.runs import NAMES
+from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
 from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
