@@ -1,9 +1,15 @@
 """Checks that a model's functions are pure and use only the state that they declare.
 
 A search calls each rule and each invariant once for each combination of its declared inputs, and
-caches the result. The audit visits the first states of a model and repeats every call: with equal
-copies of the values, and later in another order. It also inspects what the functions can reach
-besides their arguments.
+caches the result. A function that also depends on something else, such as a global counter, would
+make the search miss states without any sign of it.
+
+The audit visits the first states of a model and repeats every call: with equal copies of the
+values, and later in another order. For example, a rule that takes the first element of a set gives
+another result for a copy whose sets iterate backward. The audit also inspects what the functions
+can reach besides their arguments. It is a test on a sample, and so can miss an impure function.
+
+A *part* is a state variable, and `who` is the description of the function that an error blames.
 """
 
 import dis
@@ -100,9 +106,9 @@ class CallAuditor:
     Each call is made twice and cached, and all calls can be repeated later in another order.
     """
 
-    def __init__(self, complaints: AuditErrors) -> None:
-        self._complaints = complaints
-        self._asked: dict[tuple[str, tuple[int, ...]], AuditedCall | None] = {}
+    def __init__(self, errors: AuditErrors) -> None:
+        self._errors = errors
+        self._calls: dict[tuple[str, tuple[int, ...]], AuditedCall | None] = {}
 
     def evaluate(
         self,
@@ -118,25 +124,25 @@ class CallAuditor:
         result. `names` are the state parts that the arguments come from. Results are cached by
         `who` and `key`.
         """
-        asked = who, key
-        if asked not in self._asked:
-            self._asked[asked] = None
-            twins = tuple(map(contract.clone, arguments))
-            said = self._try_call(who, ask, arguments)
-            self._check_unmodified(who, names, arguments, twins)
-            if said is not None:
-                self._asked[asked] = AuditedCall(who, ask, arguments, said)
+        call_key = who, key
+        if call_key not in self._calls:
+            self._calls[call_key] = None
+            copies = tuple(map(contract.clone, arguments))
+            result = self._try_call(who, ask, arguments)
+            self._check_unmodified(who, names, arguments, copies)
+            if result is not None:
+                self._calls[call_key] = AuditedCall(who, ask, arguments, result)
                 self._check_same_result(
-                    who, said, self._try_call(who, ask, twins), "answers differently"
+                    who, result, self._try_call(who, ask, copies), "answers differently"
                 )
-        known = self._asked[asked]
+        known = self._calls[call_key]
         return None if known is None else known.answer
 
     def repeat_calls(self, seed: int, most: int) -> None:
         """Repeat up to `most` recorded calls in shuffled order; record results that differ."""
-        asked = list(filter(None, self._asked.values()))
-        random.Random(seed).shuffle(asked)  # noqa: S311 - any other order will do
-        for who, ask, arguments, answer in asked[:most]:
+        calls = list(filter(None, self._calls.values()))
+        random.Random(seed).shuffle(calls)  # noqa: S311 - any other order will do
+        for who, ask, arguments, answer in calls[:most]:
             self._check_same_result(
                 who, answer, self._try_call(who, ask, arguments), "undeclared read"
             )
@@ -148,20 +154,20 @@ class CallAuditor:
         except ModelError as error:
             if isinstance(error.__cause__, UndeclaredReadError):
                 part = error.__cause__
-                self._complaints.add("undeclared read", who, f"{who} reads {part}, undeclared")
+                self._errors.add("undeclared read", who, f"{who} reads {part}, undeclared")
             else:
                 kind: Kind = "wrong shape" if error.__cause__ is None else "fails"
-                self._complaints.add(kind, who, str(error))
+                self._errors.add(kind, who, str(error))
             return None
 
     def _check_unmodified(
-        self, who: str, names: Sequence[str], arguments: Sequence[object], twins: Sequence[object]
+        self, who: str, names: Sequence[str], arguments: Sequence[object], copies: Sequence[object]
     ) -> None:
-        """Record an error for each argument that no longer equals its copy in `twins`."""
-        for name, value, twin in zip(names, arguments, twins, strict=True):
-            if value != twin:
+        """Record an error for each argument that no longer equals its copy in `copies`."""
+        for name, value, copy in zip(names, arguments, copies, strict=True):
+            if value != copy:
                 text = f"{who} changes the value of {name} that it is given"
-                self._complaints.add("undeclared write", who, text)
+                self._errors.add("undeclared write", who, text)
 
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
@@ -173,10 +179,11 @@ class CallAuditor:
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
         text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
-        self._complaints.add(kind, who, text)
+        self._errors.add(kind, who, text)
 
 
 def _format_result(answer: Answer) -> str:
+    """Describe a predicate's result, or the labels of a rule's outcomes, for an error message."""
     return str(answer) if isinstance(answer, bool) else contract.quoted_labels(answer)
 
 
@@ -193,8 +200,8 @@ def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
     Only helper functions in the rule's own package are inspected.
     """
     found: dict[int, HeldObject] = {}
-    for each in _reachable_functions(rule):
-        for name, value in _referenced_objects(each):
+    for function in _reachable_functions(rule):
+        for name, value in _referenced_objects(function):
             is_code = _is_function_or_module(value) or _is_cache(value)
             if not is_code and contract.why_mutable(value) is not None:
                 found.setdefault(id(value), HeldObject(name, value))
@@ -207,13 +214,16 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
     Only helper functions in the rule's own package are inspected.
     """
     names = [
-        str(each.argval)
+        str(instruction.argval)
         for function in _reachable_functions(rule)
         if isinstance(function, FunctionType)
         for code in _code_and_nested_code(function.__code__)
-        for each in dis.get_instructions(code)
-        if each.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
-        or (each.opname == "STORE_DEREF" and each.argval in function.__code__.co_freevars)
+        for instruction in dis.get_instructions(code)
+        if instruction.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
+        or (
+            instruction.opname == "STORE_DEREF"
+            and instruction.argval in function.__code__.co_freevars
+        )
     ]
     return tuple(dict.fromkeys(names))
 
@@ -232,27 +242,27 @@ def _reachable_functions(rule: object) -> list[object]:
     package, found, waiting = _top_package_name(rule), [rule], [rule]
     while waiting:
         for _, value in _referenced_objects(waiting.pop()):
-            is_near = _is_function_or_module(value) and _top_package_name(value) == package
-            if is_near and not any(value is each for each in found):
+            is_helper = _is_function_or_module(value) and _top_package_name(value) == package
+            if is_helper and not any(value is each for each in found):
                 found.append(value)
                 waiting.append(value)
     return found
 
 
-def _referenced_objects(each: object) -> Iterator[tuple[str, object]]:
+def _referenced_objects(function: object) -> Iterator[tuple[str, object]]:
     """Yield (name, object) for all that a callable binds, captures or names as a global."""
-    if isinstance(each, partial):
-        yield getattr(each.func, "__name__", "function"), each.func
-        yield from ((f"argument {place}", value) for place, value in enumerate(each.args))
-        yield from each.keywords.items()
-    elif isinstance(each, MethodType):
-        yield "self", each.__self__
-        yield each.__func__.__name__, each.__func__
-    elif isinstance(each, FunctionType):
-        yield from _function_references(each)
+    if isinstance(function, partial):
+        yield getattr(function.func, "__name__", "function"), function.func
+        yield from ((f"argument {place}", value) for place, value in enumerate(function.args))
+        yield from function.keywords.items()
+    elif isinstance(function, MethodType):
+        yield "self", function.__self__
+        yield function.__func__.__name__, function.__func__
+    elif isinstance(function, FunctionType):
+        yield from _function_references(function)
     else:
-        yield "self", each
-        yield "__call__", getattr(type(each), "__call__", None)  # noqa: B004 - it is what runs
+        yield "self", function
+        yield "__call__", getattr(type(function), "__call__", None)  # noqa: B004 - it is what runs
 
 
 def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]:
@@ -271,6 +281,7 @@ def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]
 
 
 def _code_and_nested_code(code: CodeType) -> Iterator[CodeType]:
+    """Yield a code object, and those of all functions and comprehensions inside it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
@@ -278,6 +289,7 @@ def _code_and_nested_code(code: CodeType) -> Iterator[CodeType]:
 
 
 def _is_function_or_module(value: object) -> bool:
+    """Return whether a value is code, and not data that could hold hidden state."""
     return isinstance(value, FunctionType | MethodType | partial | BuiltinFunctionType | ModuleType)
 
 
@@ -295,10 +307,13 @@ def _top_package_name(value: object) -> str:
 
 
 MAX_STATES = 3_000
+"""How many states the audit visits by default. It repeats every call, so it is slow."""
 MAX_ASKED_AGAIN = 20_000
+"""The most calls that are repeated in another order at the end."""
 
 State = tuple[Hashable, ...]
 Numbers = tuple[int, ...]
+"""The ids of some values. Each distinct value of a state variable has its own id."""
 
 
 def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[AuditError, ...]:
@@ -307,41 +322,39 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
     Returns the errors found in the first `max_states` states, instead of raising them. The seed
     chooses the order in which all calls are repeated.
     """
-    complaints = AuditErrors()
+    errors = AuditErrors()
     for who, text in contract.declaration_errors(model):
-        complaints.add("names", who, text)
-    if complaints.all():
-        return complaints.all()
+        errors.add("names", who, text)
+    if errors.all():
+        return errors.all()
     try:
         contract.call_model_function(
-            f"looking into {model.name}", _audit_states, model, complaints, max_states, seed
+            f"looking into {model.name}", _audit_states, model, errors, max_states, seed
         )
     except ModelError as error:
-        complaints.add("fails", model.name, str(error))
-    return complaints.all()
+        errors.add("fails", model.name, str(error))
+    return errors.all()
 
 
-def _audit_states(model: Model, complaints: AuditErrors, max_states: int, seed: int) -> None:
-    """Audit the first `max_states` states, and add the errors found to `complaints`."""
-    watched = _check_and_snapshot(model, complaints)
-    walk = _AuditWalk(model, complaints)
+def _audit_states(model: Model, errors: AuditErrors, max_states: int, seed: int) -> None:
+    """Audit the first `max_states` states, and add the errors found to `errors`."""
+    watched = _check_and_snapshot(model, errors)
+    walk = _AuditWalk(model, errors)
     walk.run(max_states)
     walk.questions.repeat_calls(seed, MAX_ASKED_AGAIN)
-    for who, holding, before in watched:
-        if snapshot_bytes(holding.value) != before:
-            text = f"{who} can reach {holding.name}, which changes while rules run"
-            complaints.add("undeclared read", who, text)
+    for who, held, before in watched:
+        if snapshot_bytes(held.value) != before:
+            text = f"{who} can reach {held.name}, which changes while rules run"
+            errors.add("undeclared read", who, text)
 
 
-def _check_and_snapshot(
-    model: Model, complaints: AuditErrors
-) -> list[tuple[str, HeldObject, bytes]]:
+def _check_and_snapshot(model: Model, errors: AuditErrors) -> list[tuple[str, HeldObject, bytes]]:
     """Report assignments to outer variables, and snapshot the mutable objects that rules reach."""
     found = []
     for who, function in _labelled_functions(model):
         for name in assigned_outer_names(function):
             text = f"{who} assigns to {name}, which lies outside of it"
-            complaints.add("undeclared write", who, text)
+            errors.add("undeclared write", who, text)
         found += [(who, held, snapshot_bytes(held.value)) for held in mutable_objects(function)]
     return found
 
@@ -372,13 +385,13 @@ def _predicates(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequen
 class _AuditWalk:
     """Visits the first states of a model for the audit, and gives each value in them an id."""
 
-    def __init__(self, model: Model, complaints: AuditErrors) -> None:
-        self.questions = CallAuditor(complaints)
-        self._model, self._complaints = model, complaints
+    def __init__(self, model: Model, errors: AuditErrors) -> None:
+        self.questions = CallAuditor(errors)
+        self._model, self._errors = model, errors
         self._names = tuple(model.initial)
         self._numbers: dict[tuple[str, Hashable], int] = {}
         self._values: dict[str, list[Hashable]] = {name: [] for name in self._names}
-        self._judges = [
+        self._predicates = [
             (who, _checked_predicate(who, function), reads)
             for who, function, reads in _predicates(model)
         ]
@@ -401,7 +414,7 @@ class _AuditWalk:
                 if after not in known and len(known) < max_states:
                     known.add(after)
                     queue.append(after)
-            for who, ask, reads in self._judges:
+            for who, ask, reads in self._predicates:
                 read = tuple(numbers[name] for name in reads)
                 self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
 
@@ -425,7 +438,7 @@ class _AuditWalk:
         for outcome in cast("Sequence[Outcome]", answer or ()):
             if type(outcome.label) is not str:
                 text = f"{who} labels an outcome {outcome.label!r}, which is no text"
-                self._complaints.add("wrong shape", who, text)
+                self._errors.add("wrong shape", who, text)
             numbers = self._value_ids(who, step.writes, outcome.values)
             if numbers is not None:
                 written.append(numbers)
@@ -442,14 +455,15 @@ class _AuditWalk:
         """Record an error if a guard disables a step although its rule has outcomes."""
         who, read = f"the guard of step {step.name}", tuple(numbers[part] for part in guard.reads)
         values = self._values_of(guard.reads, read)
-        said = self.questions.evaluate(
+        result = self.questions.evaluate(
             who, read, _checked_predicate(who, guard.holds), guard.reads, values
         )
-        if said is False:
+        if result is False:
             text = tables.wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
-            self._complaints.add("shuts out", who, text)
+            self._errors.add("shuts out", who, text)
 
     def _values_of(self, names: Sequence[str], numbers: Numbers) -> State:
+        """Return the values that these ids stand for, given the state variable of each."""
         return tuple(
             self._values[name][number] for name, number in zip(names, numbers, strict=True)
         )
@@ -469,7 +483,7 @@ class _AuditWalk:
                 "int | None", contract.call_model_function(asked, self._value_id, who, part, value)
             )
         except ModelError as error:
-            self._complaints.add("fails", who, str(error))
+            self._errors.add("fails", who, str(error))
             return None
 
     def _value_id(self, who: str, part: str, value: Hashable) -> int | None:
@@ -479,7 +493,7 @@ class _AuditWalk:
         """
         why = contract.why_mutable(value)
         if why is not None:
-            self._complaints.add("not constant", who, f"{who}: the value of {part}: {why}")
+            self._errors.add("not constant", who, f"{who}: the value of {part}: {why}")
         if not _is_hashable(value):
             return None
         values = self._values[part]
@@ -487,8 +501,9 @@ class _AuditWalk:
         if number == len(values):
             values.append(value)
         elif contract.nested_types(values[number]) != contract.nested_types(value):
+            # For example, True equals 1. The search would treat them as one value.
             text = f"{who}: {part} takes {value!r}, equal to a value of another kind it has taken"
-            self._complaints.add("two kinds of equal", who, text)
+            self._errors.add("two kinds of equal", who, text)
         return number
 
 
@@ -501,6 +516,7 @@ def _is_hashable(value: Hashable) -> bool:
 
 
 def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
+    """Run a step's rule, with the values that it reads as separate arguments."""
     return tables.run_rule(step, values)
 
 
@@ -518,6 +534,7 @@ def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
     """Return a step invariant as a function of the values read and then those written."""
 
     def ask(*values: Hashable) -> bool:
+        """Evaluate the invariant on mappings that raise if it reads an undeclared variable."""
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))
         return tables.step_invariant_holds(

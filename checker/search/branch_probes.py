@@ -1,7 +1,8 @@
-"""Chooses the branches that a search notes, so that `check -v` can list those that none took.
+"""Chooses the branches that a search records, so that `check -v` can list those that never ran.
 
-A rule runs millions of times in a search. So only the cheap branches get a probe: the two sides of
-each `if`, and the cases of each `match`.
+A *probe* is a piece of code that is compiled into a branch, and adds the branch's name to a set
+when it runs. A rule runs millions of times in a search. So only the cheap branches get a probe: the
+two sides of each `if`, and the cases of each `match`.
 """
 
 import ast
@@ -47,16 +48,23 @@ def with_probes(names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
 
 
 def _probed_file(file: str, names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
+    """Do the work of `with_probes` for the functions of one source file."""
     by_name = {function.__code__.co_qualname: function for function in names}
     probes: dict[FunctionType, dict[int, Probe]] = {}
 
     def label(name: str, node: ast.FunctionDef) -> Labels:
+        """Choose the probes of one function. Return each probe's name, by its branch's number."""
         if (function := by_name.get(name)) is None or "." in name:
+            # The function is not asked for, or is a method or a nested function.
             return {}
         call = Probe(names[function], None, file, node.lineno, name, "never called")
-        probes[function] = probes_for([it for it in branches_in(node) if it.kind in _KINDS], call)
+        probes[function] = probes_for(
+            [branch for branch in branches_in(node) if branch.kind in _KINDS], call
+        )
         # The cache notes the call itself, and at no cost after the first one.
-        return {number: it.name for number, it in probes[function].items() if it is not call}
+        return {
+            number: probe.name for number, probe in probes[function].items() if probe is not call
+        }
 
     probed = ProbedFile(file, label)
     current = [function for function in probes if probed.is_source_of(function)]
@@ -65,7 +73,7 @@ def _probed_file(file: str, names: Mapping[FunctionType, str], taken: set[str]) 
 
 
 def untaken(branches: Iterable[Probe], taken: frozenset[str]) -> list[Probe]:
-    """Return the branches and functions that are not `taken`, but none inside another one."""
+    """Return the branches and functions that never ran, except those inside another such one."""
     return sorted(unexercised(branches, taken), key=lambda each: (each.path, each.line))
 
 

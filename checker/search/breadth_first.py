@@ -4,6 +4,10 @@ A state is stored as a row: a tuple with one small integer (a value id) for each
 `rows` holds the states in the order of discovery, and serves as the queue. A layer is the slice of
 it with the states of one depth. The outcomes of a step are cached by the values that the step
 reads: see `tables`.
+
+For example, with `layers` = [0, 1, 4], row 0 is the initial state, rows 1 to 3 are one step away
+from it, and the rows from 4 on are two steps away. The invariants are checked on a whole layer
+before it is expanded, so the first violation has a shortest counterexample.
 """
 
 from array import array
@@ -44,6 +48,9 @@ class Search:
         self.layers = [0]
         """For each depth, the index in `rows` of the first state at that depth."""
         self.breach: tuple[int, StepViolation] | None = None
+        """The first violation of a step invariant, with the index of the state in which the step
+        began.
+        """
         self.stopped_by: str | None = None
         self.successors = self.tables.new_step_cache()
         self._origins = [self.successors.nothing]
@@ -98,39 +105,44 @@ class Search:
             if self.stopped_by is not None:
                 return False
             self._report_progress(layer_end)
-            for ordinal in range(start, min(start + STATES_BETWEEN_LOOKS, layer_end)):
+            for state_index in range(start, min(start + STATES_BETWEEN_LOOKS, layer_end)):
                 try:
-                    self._expand(ordinal, *origins[ordinal - self.layers[-1]])
+                    self._expand(state_index, *origins[state_index - self.layers[-1]])
                 except ModelError as error:
-                    note_run(error, self.tables, self.path_to(ordinal))
+                    note_run(error, self.tables, self.path_to(state_index))
                     raise
         return True
 
-    def _step_outcomes(self, ordinal: int, inherited: Entries, origin: int) -> Entries:
-        """Return each step's outcomes in state number `ordinal`; note a broken step invariant."""
-        entries = self.successors.outcomes_in(self.rows[ordinal], inherited, origin)
+    def _step_outcomes(self, state_index: int, inherited: Entries, origin: int) -> Entries:
+        """Return each step's outcomes in a state, and record any violated step invariant."""
+        entries = self.successors.outcomes_in(self.rows[state_index], inherited, origin)
         if self.breach is None and self.tables.breaches:
-            self.breach = ordinal, self.tables.breaches[0]
+            self.breach = state_index, self.tables.breaches[0]
         return entries
 
-    def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
-        """Compute all successors of a state, and append the new ones to `rows`."""
-        row, seen = self.rows[ordinal], self.seen
-        entries = self._step_outcomes(ordinal, inherited, origin)
+    def _expand(self, state_index: int, inherited: Entries, origin: int) -> None:
+        """Compute all successors of a state, and append the new ones to `rows`.
+
+        `inherited` has the steps' outcomes in the state's parent, and `origin` is the step from
+        there.
+        """
+        row, seen = self.rows[state_index], self.seen
+        entries = self._step_outcomes(state_index, inherited, origin)
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for positions, ids in changes:
-                fresh = list(row)
-                for position, value in zip(positions, ids):  # noqa: B905 - of one length; hot
-                    fresh[position] = value
-                after = tuple(fresh)
+                successor = list(row)
+                for position, value in zip(positions, ids):  # noqa: B905 - equal lengths, and `strict` is slow
+                    successor[position] = value
+                after = tuple(successor)
                 if after not in seen:
                     seen.add(after)
                     self.rows.append(after)
-                    self.parents.append(ordinal)
+                    self.parents.append(state_index)
                     self._origins.append((entries, step))
 
     def _report_progress(self, layer_end: int) -> None:
+        """Report the counters, if a report is due. The current layer ends at index `layer_end`."""
         self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
@@ -149,11 +161,13 @@ class Search:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         model = self.tables.model
         found = min(
-            ((ordinal, law) for law, ordinal in self.judges.violations.items()), default=None
+            ((state_index, law) for law, state_index in self.judges.violations.items()),
+            default=None,
         )
         if self.breach is not None:
             source, breach = self.breach
             move = breach.step, breach.outcome
+            # If both kinds of invariant are violated, report the one that the search met first.
             if found is None or (source, move) <= self._incoming_move(found[0]):
                 law = model.step_laws[breach.law]
                 return trace_through(self.tables, self.path_to(source), law, move)
@@ -161,10 +175,10 @@ class Search:
             return None
         return trace_through(self.tables, self.path_to(found[0]), model.laws[found[1]], None)
 
-    def _incoming_move(self, ordinal: int) -> tuple[int, tuple[int, int]]:
+    def _incoming_move(self, state_index: int) -> tuple[int, tuple[int, int]]:
         """Return a state's parent, and the first (step, outcome) that leads from there to it."""
-        source = self.parents[ordinal]
-        return source, first_move(self.tables, self.rows[source], self.rows[ordinal])
+        source = self.parents[state_index]
+        return source, first_move(self.tables, self.rows[source], self.rows[state_index])
 
     def report(self) -> Report:
         """Run the final checks of this search, and return its report."""
@@ -179,17 +193,17 @@ class Search:
         )
         return replace(report, is_reduced=self.is_reduced)
 
-    def path_to(self, ordinal: int) -> list[Row]:
-        """Return the states on the path by which the search first reached state `ordinal`."""
-        return [self.rows[each] for each in self.path_indices(ordinal)]
+    def path_to(self, state_index: int) -> list[Row]:
+        """Return the states on the path by which the search first reached state `state_index`."""
+        return [self.rows[each] for each in self.path_indices(state_index)]
 
-    def path_indices(self, ordinal: int) -> list[int]:
+    def path_indices(self, state_index: int) -> list[int]:
         """Return the indices of the states on the path from the initial state to a state."""
-        way = []
-        while ordinal >= 0:
-            way.append(ordinal)
-            ordinal = self.parents[ordinal]
-        return way[::-1]
+        path = []
+        while state_index >= 0:
+            path.append(state_index)
+            state_index = self.parents[state_index]
+        return path[::-1]
 
 
 def search(

@@ -94,6 +94,7 @@ def remove_abandoned_files(folder: Path) -> None:
 
 def current_umask() -> int:
     """Return the umask of this process."""
+    # The only way to read the umask is to set it.
     mask = os.umask(0o077)
     os.umask(mask)
     return mask

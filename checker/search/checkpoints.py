@@ -42,22 +42,22 @@ def rules_hash(model: Model) -> str:
     when the recorded rule calls are repeated and give other results.
     """
     hashed = partial(deep_hash, known={})
-    told = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
-    told += [
+    lines = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
+    lines += [
         f"step {step.name} {step.rule_name} {step.reads} {step.writes} {hashed(step.rule)}"
         f" {step.guard and step.guard.reads} {hashed(step.guard and step.guard.holds)}"
         for step in model.steps
     ]
-    told += [f"law {law.name} {law.reads} {hashed(law.holds)}" for law in model.laws]
-    told += [f"step invariant {law.name} {hashed(law.holds)}" for law in model.step_laws]
-    told += [f"goal {goal.name} {goal.reads} {hashed(goal.reached)}" for goal in model.goals]
-    told += [f"limit {each.bound} {each.reads} {hashed(each.is_hit)}" for each in model.limits]
-    told += [
+    lines += [f"law {law.name} {law.reads} {hashed(law.holds)}" for law in model.laws]
+    lines += [f"step invariant {law.name} {hashed(law.holds)}" for law in model.step_laws]
+    lines += [f"goal {goal.name} {goal.reads} {hashed(goal.reached)}" for goal in model.goals]
+    lines += [f"limit {each.bound} {each.reads} {hashed(each.is_hit)}" for each in model.limits]
+    lines += [
         f"symmetry {each.name} {sorted(each.parts.items())} {sorted(each.steps.items())}"
         f" {sorted(each.names.items())} {hashed(each.renamed)}"
         for each in model.symmetries
     ]
-    return hashlib.sha256("\n".join(told).encode()).hexdigest()
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()
 
 
 def deep_hash(value: object, depth: int = 0, known: Known | None = None) -> str:
@@ -92,6 +92,7 @@ def _describe_value(value: object, depth: int, known: Known) -> str:
         return f"{content.opening}{','.join(inside)}{content.closing}"
     if isinstance(value, CodeType):
         return _describe_code(value)
+    # A text with a memory address differs from one process to the next.
     return type(value).__qualname__ if " at 0x" in repr(value) else repr(value)
 
 
@@ -104,6 +105,7 @@ def _describe_code(code: CodeType) -> str:
 
 
 VERSION = 4
+"""The version of the files' format. A checkpoint of another version is refused."""
 STATE, CALLS = "state.json", "calls"
 
 
@@ -176,14 +178,17 @@ class Keeper:
         """Note the checkpoint that the search resumed from, so that later ones extend its files."""
         self._state = state
 
-    def write_checkpoint(self, place: Frontier, rows: RowBytes, calls: "array[int]") -> None:
+    def write_checkpoint(self, frontier: Frontier, rows: RowBytes, calls: "array[int]") -> None:
         """Write a checkpoint of the search. On OSError, the previous checkpoint stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
         if old is None:
+            # The files of an earlier search are about to be overwritten, so its checkpoint ends.
             (self.folder / STATE).unlink(missing_ok=True)
-        generation = 0 if old is None else old.generation + (old.layout != place.layout)
-        called, check = (old.calls, old.call_sum) if old else (0, 0)
+        # A new bit layout changes every state. They go to new files, so that the old checkpoint
+        # stays valid until the new one is complete.
+        generation = 0 if old is None else old.generation + (old.layout != frontier.layout)
+        called, checksum = (old.calls, old.call_sum) if old else (0, 0)
         state = Checkpoint(
             version=VERSION,
             rules=self.rules,
@@ -191,29 +196,29 @@ class Keeper:
             plain_states=self.plain_states,
             generation=generation,
             calls=len(calls),
-            row_sums=self._append_rows(generation, place, rows),
+            row_sums=self._append_rows(generation, frontier, rows),
             call_sum=append_durably(
-                self.folder / CALLS, called * 8, memoryview(calls[called:]).cast("B"), check
+                self.folder / CALLS, called * 8, memoryview(calls[called:]).cast("B"), checksum
             ),
-            **{each.name: getattr(place, each.name) for each in fields(place)},
+            **{each.name: getattr(frontier, each.name) for each in fields(frontier)},
         )
-        given = asdict(state)
-        content = json.dumps({**given, "sum": checksum_of(given)})
+        content_fields = asdict(state)
+        content = json.dumps({**content_fields, "sum": checksum_of(content_fields)})
         replace_file(self.folder / STATE, content.encode())
         if old is not None and old.generation != generation:
-            for partition in range(len(place.counts)):
+            for partition in range(len(frontier.counts)):
                 rows_file(self.folder, old.generation, partition).unlink(missing_ok=True)
         self._state, self._last = state, time.monotonic()
 
-    def _append_rows(self, generation: int, place: Frontier, rows: RowBytes) -> tuple[int, ...]:
+    def _append_rows(self, generation: int, frontier: Frontier, rows: RowBytes) -> tuple[int, ...]:
         """Append the newly visited states to their files, and return the files' checksums."""
-        old, size, sums = self._state, place.layout.words * 8, []
-        for partition, end in enumerate(place.counts):
-            start = check = 0
+        old, size, sums = self._state, frontier.layout.words * 8, []
+        for partition, end in enumerate(frontier.counts):
+            start = checksum = 0
             if old is not None and old.generation == generation:
-                start, check = old.counts[partition], old.row_sums[partition]
+                start, checksum = old.counts[partition], old.row_sums[partition]
             path = rows_file(self.folder, generation, partition)
-            sums.append(append_durably(path, start * size, rows(partition, start, end), check))
+            sums.append(append_durably(path, start * size, rows(partition, start, end), checksum))
         return tuple(sums)
 
 
@@ -222,7 +227,7 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
     return folder / f"rows-{generation}-{partition}"
 
 
-def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
+def append_durably(path: Path, start: int, data: memoryview, checksum: int) -> int:
     """Durably replace a file's bytes from `start` on with `data`, and return the updated CRC."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
@@ -230,7 +235,7 @@ def append_durably(path: Path, start: int, data: memoryview, check: int) -> int:
         file.write(data)
         file.flush()
         os.fsync(file.fileno())
-    return zlib.crc32(data, check)
+    return zlib.crc32(data, checksum)
 
 
 def replace_file(path: Path, data: bytes) -> None:
@@ -238,6 +243,7 @@ def replace_file(path: Path, data: bytes) -> None:
     fresh = path.with_suffix(".new")
     append_durably(fresh, 0, memoryview(data), 0)
     fresh.replace(path)
+    # The new name is durable only once the folder is synced too.
     folder = os.open(path.parent, os.O_RDONLY)
     try:
         os.fsync(folder)
@@ -245,9 +251,9 @@ def replace_file(path: Path, data: bytes) -> None:
         os.close(folder)
 
 
-def checksum_of(given: dict[str, Any]) -> str:
+def checksum_of(content_fields: dict[str, Any]) -> str:
     """Return the checksum of the contents of a checkpoint's state file."""
-    return hashlib.sha256(json.dumps(given, sort_keys=True).encode()).hexdigest()
+    return hashlib.sha256(json.dumps(content_fields, sort_keys=True).encode()).hexdigest()
 
 
 def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoint | None:
@@ -257,29 +263,33 @@ def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoi
     with another setting of symmetry reduction.
     """
     try:
-        given: Any = json.loads((folder / STATE).read_text("utf-8"))
+        content_fields: Any = json.loads((folder / STATE).read_text("utf-8"))
     except FileNotFoundError:
         return None
     except (OSError, ValueError) as error:
         raise CheckpointError(f"{folder / STATE} cannot be read: {error}") from error
-    if not isinstance(given, dict) or given.get("version") != VERSION:
+    if not isinstance(content_fields, dict) or content_fields.get("version") != VERSION:
         raise CheckpointError(
             f"{folder} was written by another version of the checker; remove it to start again"
         )
-    if given.get("rules") != rules_hash(model):
+    if content_fields.get("rules") != rules_hash(model):
         raise CheckpointError(
             f"{folder} is a checkpoint for other rules than {model.name} has now;"
             " remove it to start again"
         )
-    if given.pop("sum", None) != checksum_of(given):
+    if content_fields.pop("sum", None) != checksum_of(content_fields):
         raise _damage_error(folder / STATE)
-    if given["is_reduced"] != is_reduced:
+    if content_fields["is_reduced"] != is_reduced:
         raise CheckpointError(
             f"{folder} was written {'without' if is_reduced else 'with'} symmetry reduction,"
             " so this search cannot resume from it; remove it to start again"
         )
-    layout = BitLayout(**{name: _as_tuples(value) for name, value in given.pop("layout").items()})
-    return Checkpoint(layout=layout, **{name: _as_tuples(value) for name, value in given.items()})
+    layout = BitLayout(
+        **{name: _as_tuples(value) for name, value in content_fields.pop("layout").items()}
+    )
+    return Checkpoint(
+        layout=layout, **{name: _as_tuples(value) for name, value in content_fields.items()}
+    )
 
 
 def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
@@ -296,21 +306,23 @@ def read_calls(folder: Path, state: Checkpoint) -> "array[int]":
     return calls
 
 
-def _read_verified(path: Path, size: int, check: int) -> bytes:
-    """Return a file's first `size` bytes; raise CheckpointError unless their CRC is `check`."""
+def _read_verified(path: Path, size: int, checksum: int) -> bytes:
+    """Return a file's first `size` bytes; raise CheckpointError unless their CRC is `checksum`."""
     try:
         with path.open("rb") as file:
             data = file.read(size)
     except OSError as error:
         raise CheckpointError(f"{path} cannot be read: {error}") from error
-    if len(data) != size or zlib.crc32(data) != check:
+    if len(data) != size or zlib.crc32(data) != checksum:
         raise _damage_error(path)
     return data
 
 
 def _damage_error(path: Path) -> CheckpointError:
+    """Return the error for a checkpoint file that does not match its checksum."""
     return CheckpointError(f"{path} is damaged; remove the folder to start again")
 
 
 def _as_tuples(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
+    """Turn the lists in a value that was read from JSON back into tuples, at every depth."""
     return tuple(map(_as_tuples, value)) if isinstance(value, list) else value

@@ -1,4 +1,16 @@
-"""Evaluates invariants, goals and limits, once for each combination of the values they read."""
+"""Evaluates invariants, goals and limits, once for each combination of the values they read.
+
+An invariant (in the code, a *law*) must hold in every state. A goal must hold in some state, which
+shows that the search reaches the situations that matter. A limit detects that a size bound of the
+model has blocked a step. All three are predicates on a few state variables (*parts*).
+
+A state is a tuple of value ids (a *row*). For example, an invariant reads only the first variable,
+and a layer has the rows (0, 0), (0, 1) and (1, 1). The invariant is then evaluated on 0 and 1, and
+on neither of them in a later layer.
+
+The second half of the module builds a search's report. There, `whole` means that the search has
+visited every reachable state.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -44,7 +56,9 @@ class Property:
     parts: tuple[int, ...]
     """The indices of the state variables that the predicate reads."""
     ask: Callable[[Row], bool]
+    """Evaluates the predicate on the ids of the values that it reads."""
     asked: set[Key] = field(default_factory=set)
+    """The combinations of value ids on which the predicate was evaluated."""
     met: set[Key] = field(default_factory=set)
     """The combinations of value ids for which a goal or a limit was true."""
     kinds: int = 0
@@ -68,7 +82,7 @@ class Property:
 
     def count_satisfying(self, layer: Sequence[Row]) -> int:
         """Evaluate the predicate on new inputs; return how many states of `layer` satisfy it."""
-        self.met |= {key_of(ids) for ids, said in self.evaluate_new(layer) if said}
+        self.met |= {key_of(ids) for ids, result in self.evaluate_new(layer) if result}
         return sum(map(self.met.__contains__, map(self.getter, layer))) if self.met else 0
 
     def inputs_in(self, row: Row) -> Row:
@@ -127,22 +141,23 @@ class Evaluation:
         """For each goal, whether its count is exact and not just a lower bound."""
         bounds = [limit.bound for limit in model.limits]
         self._first_limit = len(model.goals)
-        self._beside = [
+        self._limits_of_same_bound = [
             frozenset(
                 self._first_limit + place for place, each in enumerate(bounds) if each == bound
             )
             for bound in bounds
         ]
+        """For each limit, the numbers of all limits that detect the same bound."""
 
-    def mark_reached(self, question: int) -> None:
+    def mark_reached(self, predicate: int) -> None:
         """Record that some state satisfies the goal or limit predicate with this index.
 
         A limit is a predicate that detects that a bound of the model was hit. A bound may have
         several limits; all of them are then marked.
         """
-        place = self.goal_places[question]
+        place = self.goal_places[predicate]
         number = place - self._first_limit
-        self.reached |= {place} if number < 0 else self._beside[number]
+        self.reached |= {place} if number < 0 else self._limits_of_same_bound[number]
 
     def stop_costly_counts(self) -> None:
         """Stop counting the states of each goal that was evaluated over `MOST_ASKED` times."""
@@ -152,14 +167,14 @@ class Evaluation:
     def open_goals(self) -> list[int]:
         """Return the indices of the goal and limit predicates that must still be evaluated."""
         return [
-            question
-            for question, place in enumerate(self.goal_places)
-            if place not in self.reached or self._is_counting(question)
+            predicate
+            for predicate, place in enumerate(self.goal_places)
+            if place not in self.reached or self._is_counting(predicate)
         ]
 
-    def _is_counting(self, question: int) -> bool:
+    def _is_counting(self, predicate: int) -> bool:
         """Return whether this predicate is a goal whose states are still being counted."""
-        return self.counts_states and question < self._first_limit and self.is_counted[question]
+        return self.counts_states and predicate < self._first_limit and self.is_counted[predicate]
 
     def add_counts(self, tallied: Callable[[int], int]) -> None:
         """Add newly found states to each goal's count of the states that reach it.
@@ -176,7 +191,7 @@ class Evaluation:
     def case_count(self, law: int) -> int | None:
         """Return on how many combinations of values an invariant was evaluated; None if unknown."""
         pairs = zip(self.law_places, self.laws, strict=True)
-        kinds = sum(question.kinds for place, question in pairs if place == law)
+        kinds = sum(predicate.kinds for place, predicate in pairs if place == law)
         return kinds if self.counts_states else None
 
     def is_bound_hit(self, bound: str) -> bool:
@@ -190,24 +205,24 @@ class Evaluation:
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
         """Check invariants and goals from `start` on; return whether any violation is recorded."""
         layer = rows[start:]
-        for place, law in zip(self.law_places, self.laws, strict=True):
+        for law_index, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.evaluate_new(layer) if not holds}
             if bad:
                 first = next(index for index, row in enumerate(layer) if law.inputs_in(row) in bad)
-                self.violations[place] = min(
-                    start + first, self.violations.get(place, start + first)
+                self.violations[law_index] = min(
+                    start + first, self.violations.get(law_index, start + first)
                 )
         self.stop_costly_counts()
-        for question in self.open_goals():
-            if self._is_counting(question):
-                states = self.goals[question].count_satisfying(layer)
-                self.counts[question] += states
-                self.reached |= {question} if states else set()
-            # A question before this one may have reached the same goal.
-            elif self.goal_places[question] not in self.reached and any(
-                said for _, said in self.goals[question].evaluate_new(layer)
+        for predicate in self.open_goals():
+            if self._is_counting(predicate):
+                states = self.goals[predicate].count_satisfying(layer)
+                self.counts[predicate] += states
+                self.reached |= {predicate} if states else set()
+            # An earlier predicate in this loop may have reached the same goal.
+            elif self.goal_places[predicate] not in self.reached and any(
+                result for _, result in self.goals[predicate].evaluate_new(layer)
             ):
-                self.mark_reached(question)
+                self.mark_reached(predicate)
         return bool(self.violations)
 
 
@@ -241,10 +256,11 @@ def finish_and_report(
     """Run the final checks of a search, such as its progress goals, and build its report."""
     model = tables.model
     is_searched = stopped_by is None and trace is None
-    findings = _run_final_checks(tables, limits, whole=is_searched)
-    if findings is None:
-        stopped_by, findings = stopped_by or "memory", ()
-    elif is_searched and len(findings) < len(progress_goals(model)):
+    goal_results = _run_final_checks(tables, limits, whole=is_searched)
+    if goal_results is None:
+        stopped_by, goal_results = stopped_by or "memory", ()
+    elif is_searched and len(goal_results) < len(progress_goals(model)):
+        # The check of the progress goals ended early, for one of these two reasons.
         stopped_by = "interrupt" if REQUEST.is_made else "max_seconds"
     whole = stopped_by is None and trace is None
     report = Report(
@@ -256,8 +272,8 @@ def finish_and_report(
         seconds=limits.seconds(),
         laws=(
             *_invariant_reports(tables, judges, whole=whole),
-            *(each.law for each in findings),
-            *_unfinished_progress_reports(model)[len(findings) :],
+            *(each.law for each in goal_results),
+            *_unfinished_progress_reports(model)[len(goal_results) :],
         ),
         goals=tuple(_goal_reports(model, judges)),
         dead_rules=tables.dead_rules() if whole else (),
@@ -266,7 +282,7 @@ def finish_and_report(
         rule_calls=tables.rule_calls,
         engine=engine,
         stopped_by=stopped_by,
-        trace=trace or next((each.trace for each in findings if each.trace), None),
+        trace=trace or next((each.trace for each in goal_results if each.trace), None),
         layers=tally.layers if whole else (),
         known=tuple(sorted(tables.known.items())),
     )
@@ -274,6 +290,7 @@ def finish_and_report(
 
 
 def _goal_reports(model: Model, judges: Evaluation) -> Iterator[GoalReport]:
+    """Yield each goal, and each bound that some state has to hit, with whether it was reached."""
     for place, goal in enumerate(model.goals):
         yield GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
     for bound, name in model.needed_bounds.items():
@@ -281,6 +298,7 @@ def _goal_reports(model: Model, judges: Evaluation) -> Iterator[GoalReport]:
 
 
 def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
+    """Return a report with the verdict `unfinished` for each progress goal of a model."""
     return tuple(
         LawReport(name, goal.clause, goal.sentence, "unfinished")
         for name, goal in progress_goals(model)
@@ -311,9 +329,11 @@ def with_verdict(report: Report) -> Report:
 
 
 def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[BoundReport, ...]:
+    """Return for each bound of the model whether the search ran into it."""
     limited = {limit.bound for limit in model.limits}
 
     def hit_status(bound: str) -> Felt:
+        """Say whether a bound was hit. One that no limit detects is built into the model."""
         if bound not in limited:
             return "always"
         if judges.is_bound_hit(bound):
@@ -339,10 +359,12 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
     ]
     occurred = sorted(tables.occurred)
     laws = [
-        replace(law, but_for=tuple(name for of, name in occurred if of == law.name)) for law in laws
+        replace(law, but_for=tuple(name for law_name, name in occurred if law_name == law.name))
+        for law in laws
     ]
     if not judges.counts_states or judges.violations or tables.breaches:
-        # Whoever looks for a trace asks again.
+        # Leave out how often the preconditions were met. Symmetry reduction and the rebuilding of a
+        # trace both evaluate invariants again, which distorts those counts.
         return tuple(laws)
     return tuple(
         law
@@ -355,5 +377,6 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
 def _invariant_report(
     law: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
 ) -> LawReport:
+    """Return the report for one invariant. It holds only if the search saw every state."""
     verdict: Verdict = "broken" if broken else "holds" if whole else "unfinished"
     return LawReport(law.name, law.clause, law.sentence, verdict, cases)

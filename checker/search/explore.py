@@ -100,7 +100,9 @@ def search(
     Raises ModelError if the model is written incorrectly, and InternalError if replaying a trace
     does not confirm it.
     """
-    most = min((it for it in (max_states, model.most_states) if it is not None), default=None)
+    most = min(
+        (limit for limit in (max_states, model.most_states) if limit is not None), default=None
+    )
     limits = Limits(most, max_seconds, progress)
     if options.symmetry and options.reduction:
         raise ModelError(f"{model.name}: the options symmetry and reduction cannot be combined")
@@ -145,23 +147,32 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
         reduced: Report = model.reduced_search(model, replace(limits, memory=options.memory))
         gc.collect(0)  # its tables have cycles, and the caller may keep the collector paused
         return reduced
-    is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
-    if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
-        own = model.own_search(model, limits)
-        if own is not None:
-            report: Report = own.run()
+    # A model's specialised search supports none of these options.
+    may_choose_engine = (
+        options.engine != "plain" and options.plain_states is None and not options.symmetry
+    )
+    if (
+        model.own_search
+        and may_choose_engine
+        and not (options.checkpoint or options.spill or options.memory)
+    ):
+        specialised = model.own_search(model, limits)
+        if specialised is not None:
+            report: Report = specialised.run()
             return report
+    # Every other search begins in plain Python, and is compiled only if it grows large.
     begun = SymmetricSearch(model, limits) if options.symmetry else Search(model, limits)
-    state = _read_checkpoint(model, options)
-    most = _plain_state_limit(options, begun) if state is None else state.plain_states
+    checkpoint = _read_checkpoint(model, options)
+    most = _plain_state_limit(options, begun) if checkpoint is None else checkpoint.plain_states
     if begun.run(most):
-        if state is not None and begun.stopped_by is None:
+        # Only a compiled search writes a checkpoint, so the model was larger then.
+        if checkpoint is not None and begun.stopped_by is None:
             raise CheckpointError(_rules_changed_text(model, options))
         return begun.report()
     try:
-        run = _try_compiling(begun, options, state)
+        run = _try_compiling(begun, options, checkpoint)
         if run is not None:
-            return _run_compiled(run, begun, options, most or 0, state)
+            return _run_compiled(run, begun, options, most or 0, checkpoint)
         begun.run()
     except MemoryError:
         begun.stop_out_of_memory()
@@ -188,8 +199,8 @@ def _plain_state_limit(options: Options, begun: Search) -> int | None:
     if options.plain_states is not None:
         return options.plain_states
     is_large = options.expected_states is not None and options.expected_states > PLAIN_STATES
-    ways = len(begun.closed.group.exchanges) if isinstance(begun, SymmetricSearch) else 1
-    most = max(1, PLAIN_STATES // ways)
+    permutations = len(begun.closed.group.permutations) if isinstance(begun, SymmetricSearch) else 1
+    most = max(1, PLAIN_STATES // permutations)
     return min(FIRST_STATES, most) if is_large or options.engine == "compiled" else most
 
 
@@ -197,8 +208,8 @@ def _subfolder(model: Model, options: Options) -> Path | None:
     """Return the checkpoint subfolder for this model and symmetry; None if checkpoints are off."""
     if options.checkpoint is None:
         return None
-    way = " up to symmetry" if options.symmetry else ""
-    return options.checkpoint / re.sub(r"[^A-Za-z0-9]+", "-", model.name + way).strip("-")
+    suffix = " up to symmetry" if options.symmetry else ""
+    return options.checkpoint / re.sub(r"[^A-Za-z0-9]+", "-", model.name + suffix).strip("-")
 
 
 def _read_checkpoint(model: Model, options: Options) -> Checkpoint | None:
@@ -224,7 +235,7 @@ def _run_compiled(
     run: "Compiled", begun: Search, options: Options, most: int, state: Checkpoint | None
 ) -> Report:
     """Run the compiled search to its end, resuming from `state` if given; return its report."""
-    from malachi_model.checker.search.compiled.search import counterexample_of  # noqa: PLC0415 - large worlds only
+    from malachi_model.checker.search.compiled.search import counterexample_of  # noqa: PLC0415 - slow to import, and only for large models
 
     try:
         _set_up_checkpoints(run, options, most, state)
@@ -259,16 +270,17 @@ def _try_compiling(begun: Search, options: Options, state: Checkpoint | None) ->
 
 
 def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
+    """Return a compiled search that continues `begun`. Raises NoMachineCodeError without LLVM."""
     try:
-        from malachi_model.checker.search.compiled.partitions import memory_budget  # noqa: PLC0415 - large worlds only
-        from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - large worlds only
+        from malachi_model.checker.search.compiled.partitions import memory_budget  # noqa: PLC0415 - slow to import, and only for large models
+        from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - slow to import, and only for large models
     except (ImportError, OSError) as error:
         raise llvmlite_error(error) from error
 
     budget = memory_budget(options.memory, options.spill, options.warn)
     budget.presize(0 if options.symmetry else options.expected_states or 0)
     if isinstance(begun, SymmetricSearch):
-        from malachi_model.checker.search.compiled.symmetry import CompiledSymmetricSearch  # noqa: PLC0415 - where it is asked for
+        from malachi_model.checker.search.compiled.symmetry import CompiledSymmetricSearch  # noqa: PLC0415 - slow to import
 
         return CompiledSymmetricSearch(begun, options.workers, options.warn, budget)
     return Compiled(begun, options.workers, options.warn, budget)

@@ -1,4 +1,11 @@
-"""Exports a model's state graph, or a part of it, in the DOT, GraphML and JSON formats."""
+"""Exports a model's state graph, or a part of it, in the DOT, GraphML and JSON formats.
+
+A whole graph is too large to read, so it can be projected onto a few state variables (*parts*).
+Simply merging the states that look alike may invent paths. For example, if two states both show
+"open" but only one can go on to "sealed", the merged node suggests that both can. So the graph can
+instead be minimised by branching bisimulation, which merges states only if their futures look alike
+too. `equivalence_classes` computes that by partition refinement with signatures.
+"""
 
 from array import array
 from collections import deque
@@ -22,7 +29,9 @@ class NumberedEdge(NamedTuple):
     label: str
 
 
-def equivalence_classes(seen: Sequence[Hashable], arrows: Sequence[NumberedEdge]) -> list[int]:
+def equivalence_classes(
+    seen: Sequence[Hashable], numbered_edges: Sequence[NumberedEdge]
+) -> list[int]:
     """Group the nodes that an observer cannot distinguish, and return each node's class.
 
     This is branching bisimilarity. `seen` is what the observer sees of each node, and an edge that
@@ -31,13 +40,14 @@ def equivalence_classes(seen: Sequence[Hashable], arrows: Sequence[NumberedEdge]
     class, and must then take an edge with the same label into the same class. Infinite silent runs
     are ignored. Classes are numbered in the order of the nodes.
     """
-    silent = [arrow for arrow in arrows if seen[arrow.source] == seen[arrow.target]]
-    loud = [arrow for arrow in arrows if seen[arrow.source] != seen[arrow.target]]
+    silent = [edge for edge in numbered_edges if seen[edge.source] == seen[edge.target]]
+    visible = [edge for edge in numbered_edges if seen[edge.source] != seen[edge.target]]
     group = _silent_components(len(seen), silent)
-    refiner = _Refiner(group, seen, silent, loud)
+    refiner = _Refiner(group, seen, silent, visible)
     blocks = refiner.blocks
     while True:
         finer = refiner.refine(blocks)
+        # Classes are only ever split, so an equal count means that nothing has changed.
         if max(finer, default=0) == max(blocks, default=0):
             break
         blocks = finer
@@ -48,8 +58,8 @@ def equivalence_classes(seen: Sequence[Hashable], arrows: Sequence[NumberedEdge]
 def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[int]:
     """Return each node's strongly connected component, using only the `silent` edges."""
     leaving: list[list[int]] = [[] for _ in range(nodes)]
-    for arrow in silent:
-        leaving[arrow.source].append(arrow.target)
+    for edge in silent:
+        leaving[edge.source].append(edge.target)
     starts, targets = array("q", [0]), array("q")
     for found in leaving:
         targets.extend(found)
@@ -70,16 +80,16 @@ class _Refiner:
         group: Sequence[int],
         seen: Sequence[Hashable],
         silent: Sequence[NumberedEdge],
-        loud: Sequence[NumberedEdge],
+        visible: Sequence[NumberedEdge],
     ) -> None:
         count = max(group, default=-1) + 1
         self._silent: list[set[int]] = [set() for _ in range(count)]
-        self._loud: list[set[tuple[str, int]]] = [set() for _ in range(count)]
+        self._visible: list[set[tuple[str, int]]] = [set() for _ in range(count)]
         for source, target, _ in silent:
             if group[source] != group[target]:
                 self._silent[group[source]].add(group[target])
-        for source, target, label in loud:
-            self._loud[group[source]].add((label, group[target]))
+        for source, target, label in visible:
+            self._visible[group[source]].add((label, group[target]))
         looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
         numbers: dict[Hashable, int] = {}
         self.blocks = [numbers.setdefault(looks[each], len(numbers)) for each in range(count)]
@@ -87,20 +97,23 @@ class _Refiner:
 
     def refine(self, blocks: Sequence[int]) -> list[int]:
         """Split each class whose members can take different transitions; return the new classes."""
-        offers: list[frozenset[tuple[str | None, int]]] = []
+        signatures: list[frozenset[tuple[str | None, int]]] = []
         numbers: dict[Hashable, int] = {}
         finer = []
-        for each, block in enumerate(blocks):
-            offer: set[tuple[str | None, int]] = {
-                (label, blocks[target]) for label, target in self._loud[each]
+        for group, block in enumerate(blocks):
+            # A group's signature is the labels and classes that it can go to, after any silent
+            # edges within its own class.
+            signature: set[tuple[str | None, int]] = {
+                (label, blocks[target]) for label, target in self._visible[group]
             }
-            for target in self._silent[each]:
+            for target in self._silent[group]:
                 if blocks[target] == block:
-                    offer |= offers[target]
+                    # A silent edge leads to a lower number, whose signature is already complete.
+                    signature |= signatures[target]
                 else:
-                    offer.add((None, blocks[target]))
-            offers.append(frozenset(offer))
-            finer.append(numbers.setdefault((block, offers[-1]), len(numbers)))
+                    signature.add((None, blocks[target]))
+            signatures.append(frozenset(signature))
+            finer.append(numbers.setdefault((block, signatures[-1]), len(numbers)))
         return finer
 
 
@@ -168,18 +181,18 @@ class _EdgeLabels:
 
     def __init__(self, recorded: StateGraph) -> None:
         self._recorded = recorded
-        self._said: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
+        self._labels: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
 
     def label(self, number: int) -> str:
         """Return the label of the edge with this number."""
         tables, edge = self._recorded.tables, self._recorded.edge(number)
         row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
         key = edge.step, tuple(row[part] for part in reads)
-        if key not in self._said:
+        if key not in self._labels:
             arguments = [tables.values[part][row[part]] for part in reads]
             outcomes = run_rule(tables.model.steps[edge.step], arguments)
-            self._said[key] = tuple(outcome.label for outcome in outcomes)
-        return self._said[key][edge.outcome]
+            self._labels[key] = tuple(outcome.label for outcome in outcomes)
+        return self._labels[key][edge.outcome]
 
 
 def subgraph_where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
@@ -192,19 +205,19 @@ def subgraph_around(graph: Graph, trace: Trace, radius: int) -> Graph:
 
     The trace's states must be in the same form as those of the graph.
     """
-    places = {_state_key(node.parts): place for place, node in enumerate(graph.nodes)}
+    indices = {_state_key(node.parts): index for index, node in enumerate(graph.nodes)}
     states = [trace.initial, *(move.parts for move in trace.moves)]
-    near: list[list[int]] = [[] for _ in graph.nodes]
+    neighbours: list[list[int]] = [[] for _ in graph.nodes]
     for edge in graph.edges:
-        near[edge.source].append(edge.target)
-        near[edge.target].append(edge.source)
-    distance = {places[key]: 0 for key in map(_state_key, states) if key in places}
+        neighbours[edge.source].append(edge.target)
+        neighbours[edge.target].append(edge.source)
+    distance = {indices[key]: 0 for key in map(_state_key, states) if key in indices}
     queue = deque(distance)
     while queue:
-        place = queue.popleft()
-        if distance[place] < radius:
-            fresh = [each for each in dict.fromkeys(near[place]) if each not in distance]
-            distance |= dict.fromkeys(fresh, distance[place] + 1)
+        index = queue.popleft()
+        if distance[index] < radius:
+            fresh = [each for each in dict.fromkeys(neighbours[index]) if each not in distance]
+            distance |= dict.fromkeys(fresh, distance[index] + 1)
             queue += fresh
     return _subgraph(graph, sorted(distance))
 
@@ -221,15 +234,15 @@ def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = Fa
         if any(name not in node.parts for node in graph.nodes):
             raise ModelError(f"{graph.name}: its states have no part named {name!r}")
     seen = [tuple(node.parts[name] for name in parts) for node in graph.nodes]
-    arrows = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
-    merged = equivalence_classes(seen, arrows) if is_minimised else _number_distinct(seen)
+    numbered_edges = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
+    merged = equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
     nodes: dict[int, GraphNode] = {}
     for node, number, values in zip(graph.nodes, merged, seen, strict=True):
         known = nodes.get(number, GraphNode(dict(zip(parts, values, strict=True)), node.depth, 0))
         nodes[number] = replace(known, states=known.states + node.states)
     edges = dict.fromkeys(
         GraphEdge(merged[source], merged[target], label if seen[source] != seen[target] else UNSEEN)
-        for source, target, label in arrows
+        for source, target, label in numbered_edges
         if merged[source] != merged[target]
     )
     return Graph(graph.name, tuple(nodes.values()), tuple(edges), graph.is_whole)
@@ -242,15 +255,18 @@ def _number_distinct(seen: Iterable[Hashable]) -> list[int]:
 
 
 def _state_key(parts: Parts) -> Hashable:
+    """Return a hashable form of a state's variables."""
     return frozenset(parts.items())
 
 
 def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
     """Return the subgraph of the nodes with the indices `places`, renumbered in that order."""
-    numbers = {place: number for number, place in enumerate(places)}
+    numbers = {index: number for number, index in enumerate(places)}
     kept = (edge for edge in graph.edges if edge.source in numbers and edge.target in numbers)
-    edges = tuple(GraphEdge(numbers[it.source], numbers[it.target], it.label) for it in kept)
-    nodes = tuple(graph.nodes[place] for place in places)
+    edges = tuple(
+        GraphEdge(numbers[edge.source], numbers[edge.target], edge.label) for edge in kept
+    )
+    nodes = tuple(graph.nodes[index] for index in places)
     return replace(graph, nodes=nodes, edges=edges)
 
 
@@ -268,12 +284,12 @@ def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
     """
     import networkx as nx  # noqa: PLC0415 - slow to import, and only this needs it
 
-    made: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)
+    result: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)
     for number, node in enumerate(graph.nodes):
-        made.add_node(number, **_formatted_variables(node), depth=node.depth, states=node.states)
+        result.add_node(number, **_formatted_variables(node), depth=node.depth, states=node.states)
     for edge in graph.edges:
-        made.add_edge(edge.source, edge.target, label=edge.label)
-    return made
+        result.add_edge(edge.source, edge.target, label=edge.label)
+    return result
 
 
 def as_graphml(graph: Graph) -> str:
@@ -321,9 +337,11 @@ def as_json(graph: Graph) -> dict[str, object]:
 
 
 def _formatted_variables(node: GraphNode) -> dict[str, str]:
+    """Return the text that shows each state variable of a node, by the variable's name."""
     return {name: shown(value) for name, value in node.parts.items()}
 
 
 def _quote_for_dot(*lines: str) -> str:
+    """Join lines into one quoted string of the DOT language."""
     escaped = [line.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ") for line in lines]
     return '"' + "\\n".join(escaped) + '"'

@@ -1,9 +1,20 @@
 """Checks progress goals (liveness) and dead ends on the whole reachable graph of a model.
 
-A goal that must stay possible is checked by backward reachability. A goal that must occur is
-checked by looking for a fair run that avoids it for ever: its states form a strongly connected
-component in which each fair step is either disabled somewhere, or taken. The computations are
-vectorised over all edges.
+A goal that must stay possible is checked by backward reachability from the states that satisfy it.
+
+A goal that must occur is checked by fair cycle detection. The graph is finite, so a run that avoids
+the goal for ever ends up inside one strongly connected component of the states without the goal.
+The run counts only if it is *weakly fair*: it must not ignore for ever a fair step that stays
+enabled. Such a run exists exactly if each fair step is taken inside the component, or is disabled
+in one of its states, because one cycle can then visit all those places.
+
+For example, a client retries in a loop between the states A and B, and the fair step "reply" leads
+to the goal. If "reply" is enabled in both states, the loop is unfair, and no counterexample. If it
+is disabled in B, the loop is fair, and is reported as a *lasso*: a path, followed by a cycle.
+
+A step that changes nothing counts as disabled, and a run may stay in a state in which no fair step
+is enabled. `owed` marks the states from which a goal is required. States and edges are numbered,
+and the computations are vectorised over all edges.
 """
 
 from collections import deque
@@ -84,15 +95,16 @@ class EdgeArrays:
 
     def reach_flags(self, goals: bytearray) -> bytearray:
         """Return a flag (0 or 1) for each state: whether a goal state is reachable from it."""
+        # Sort the edges by their targets, which gives the reversed graph, and search that.
         order = np.argsort(self.targets, kind="stable")
         first = np.searchsorted(self.targets[order], np.arange(self.states + 1))
         reach = _bool_array(goals)
-        front = np.flatnonzero(reach)
-        while front.size:
+        frontier = np.flatnonzero(reach)
+        while frontier.size:
             self._require_time()
-            sources = self.sources[order[_outgoing_edges(first, front)]]
-            front = np.unique(sources[~reach[sources]])
-            reach[front] = True
+            sources = self.sources[order[_outgoing_edges(first, frontier)]]
+            frontier = np.unique(sources[~reach[sources]])
+            reach[frontier] = True
         return bytearray(reach.tobytes())
 
     def find_paths(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> PathTree:
@@ -102,25 +114,32 @@ class EdgeArrays:
         must be reached. A path's distance starts at the depth of its first state, plus one.
         """
         inside = _bool_array(avoiding)
-        begins = np.flatnonzero(inside & _bool_array(owed))
-        far = np.searchsorted(np.asarray(layers), begins, side="right")
-        begins, far = begins[np.argsort(far, kind="stable")], np.sort(far)
-        ways = PathTree(np.full(self.states, -1), np.full(self.states, NEVER))
-        edges, distance = np.zeros(0, np.int64), int(far.min(initial=0))
-        while edges.size or distance <= far.max(initial=-1):
+        start_states = np.flatnonzero(inside & _bool_array(owed))
+        start_distances = np.searchsorted(np.asarray(layers), start_states, side="right")
+        start_states, start_distances = (
+            start_states[np.argsort(start_distances, kind="stable")],
+            np.sort(start_distances),
+        )
+        paths = PathTree(np.full(self.states, -1), np.full(self.states, NEVER))
+        edges, distance = np.zeros(0, np.int64), int(start_distances.min(initial=0))
+        # A breadth-first search in which each start state joins when its own distance is reached.
+        while edges.size or distance <= start_distances.max(initial=-1):
             self._require_time()
-            own = begins[slice(*np.searchsorted(far, (distance, distance + 1)))]
-            own = own[ways.edge[own] == NEVER]
-            ways.edge[own] = BEGINS
-            edges = edges[ways.edge[self.targets[edges]] == NEVER]
-            # Of the edges to one state the last one written counts, which is the lowest.
-            ways.edge[self.targets[edges[::-1]]] = edges[::-1]
-            front = np.unique(np.concatenate((own, self.targets[edges])))
-            ways.distance[front] = distance
-            edges = _outgoing_edges(self.starts, front)
+            new_starts = start_states[
+                slice(*np.searchsorted(start_distances, (distance, distance + 1)))
+            ]
+            new_starts = new_starts[paths.edge[new_starts] == NEVER]
+            paths.edge[new_starts] = BEGINS
+            edges = edges[paths.edge[self.targets[edges]] == NEVER]
+            # If several edges lead to one state, the last one written wins. Reverse them, so that
+            # this is the lowest.
+            paths.edge[self.targets[edges[::-1]]] = edges[::-1]
+            frontier = np.unique(np.concatenate((new_starts, self.targets[edges])))
+            paths.distance[frontier] = distance
+            edges = _outgoing_edges(self.starts, frontier)
             edges = edges[self.is_move[edges] & inside[self.targets[edges]]]
             distance += 1
-        return ways
+        return paths
 
     def components(self, region: bytearray) -> Numbers:
         """Return each state's strongly connected component; -1 for states not in `region`.
@@ -132,6 +151,7 @@ class EdgeArrays:
         core = self._trim_acyclic(inside)
         flags = bytearray(core.tobytes())
         found = _copy_to_numpy(components(*self._compact, flags, self._require_time))
+        # Each state on no cycle is a component by itself.
         alone = np.flatnonzero(inside & ~core)
         found[alone] = np.arange(alone.size) + (found.max(initial=-1) + 1)
         return found
@@ -142,15 +162,15 @@ class EdgeArrays:
         edges = np.flatnonzero(self.is_move & core[self.sources] & core[self.targets])
         for _ in range(MOST_ROUNDS):
             self._require_time()
-            kept = np.zeros(self.states, np.bool_)
-            kept[self.targets[edges]] = True
-            lead = np.zeros(self.states, np.bool_)
-            lead[self.sources[edges]] = True
-            core &= kept & lead
-            left = edges[core[self.sources[edges]] & core[self.targets[edges]]]
-            if left.size == edges.size:
+            has_predecessor = np.zeros(self.states, np.bool_)
+            has_predecessor[self.targets[edges]] = True
+            has_successor = np.zeros(self.states, np.bool_)
+            has_successor[self.sources[edges]] = True
+            core &= has_predecessor & has_successor
+            remaining = edges[core[self.sources[edges]] & core[self.targets[edges]]]
+            if remaining.size == edges.size:
                 break
-            edges = left
+            edges = remaining
         return core
 
     def fair_flags(
@@ -164,11 +184,11 @@ class EdgeArrays:
         count = int(component.max(initial=-1)) + 1
         size = np.bincount(component[component >= 0], minlength=count)
         step = np.asarray(steps)
-        is_asked = self.is_move & (component[self.sources] >= 0)
+        is_relevant = self.is_move & (component[self.sources] >= 0)
         fair = np.ones(count, np.bool_)
-        for each in sorted(fair_steps):
+        for fair_step in sorted(fair_steps):
             self._require_time()
-            edges = np.flatnonzero(is_asked & (step == each))
+            edges = np.flatnonzero(is_relevant & (step == fair_step))
             sources = self.sources[edges]
             enabled = np.bincount(component[np.unique(sources)], minlength=count)
             taken = np.zeros(count, np.bool_)
@@ -178,7 +198,7 @@ class EdgeArrays:
         return fair
 
 
-def nearest_fair_state(component: Numbers, fair: Marks, ways: PathTree | None) -> int | None:
+def nearest_fair_state(component: Numbers, fair: Marks, paths: PathTree | None) -> int | None:
     """Return the nearest state of a strongly connected component where a fair run can stay.
 
     On a tie the lowest state wins. Returns None if there is no such component.
@@ -187,11 +207,13 @@ def nearest_fair_state(component: Numbers, fair: Marks, ways: PathTree | None) -
     states = states[fair[component[states]]]
     if not states.size:
         return None
-    return int(states[0] if ways is None else states[np.argmin(ways.distance[states])])
+    return int(states[0] if paths is None else states[np.argmin(paths.distance[states])])
 
 
 def _outgoing_edges(starts: Numbers, states: Numbers) -> Numbers:
     """Return the numbers of the edges that leave the given states, state by state."""
+    # This concatenates the ranges from `starts[s]` to `starts[s + 1]` without a Python loop: it
+    # counts from 0, and shifts each state's stretch to where its edges begin.
     counts = starts[states + 1] - starts[states]
     total = int(counts.sum())
     shifts = np.repeat(starts[states] - np.concatenate(([0], np.cumsum(counts)[:-1])), counts)
@@ -199,10 +221,12 @@ def _outgoing_edges(starts: Numbers, states: Numbers) -> Numbers:
 
 
 def _bool_array(given: bytearray) -> Marks:
+    """Copy flags of 0 and 1 into a NumPy array of booleans."""
     return np.frombuffer(bytes(given), np.bool_).copy()
 
 
 def _copy_to_numpy(given: "array[int]") -> Numbers:
+    """Copy an array of 64-bit integers into a NumPy array."""
     return np.frombuffer(given, np.int64).copy() if len(given) else np.zeros(0, np.int64)
 
 
@@ -235,17 +259,18 @@ class FairRuns:
         """
         graph = self._graph
         edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
-        ways = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
-        component = edges.components(avoiding if ways is None else ways.reached_flags())
+        paths = None if owed is None else edges.find_paths(avoiding, owed, graph.layers)
+        component = edges.components(avoiding if paths is None else paths.reached_flags())
         entry = nearest_fair_state(
-            component, edges.fair_flags(component, graph.steps, self._fair), ways
+            component, edges.fair_flags(component, graph.steps, self._fair), paths
         )
         if entry is None:
             return None
         inside = set(np.flatnonzero(component == component[entry]).tolist())
-        return Lasso(self._path_to_cycle(entry, ways), self._fair_cycle(entry, inside))
+        return Lasso(self._path_to_cycle(entry, paths), self._fair_cycle(entry, inside))
 
     def _state_changing_edges(self, state: int) -> Iterator[tuple[int, Edge]]:
+        """Yield the edges from a state to another state, each with its number."""
         graph = self._graph
         for number in graph.edges_from(state):
             target = graph.targets[number]
@@ -253,16 +278,17 @@ class FairRuns:
                 yield number, Edge(state, graph.steps[number], graph.outcomes[number], target)
 
     def _enabled_fair_steps(self, state: int) -> set[int]:
+        """Return the fair steps that can change a state."""
         return {edge.step for _, edge in self._state_changing_edges(state)} & self._fair
 
-    def _path_to_cycle(self, entry: int, ways: PathTree | None) -> list[int]:
+    def _path_to_cycle(self, entry: int, paths: PathTree | None) -> list[int]:
         """Return the edges of a path from the initial state to `entry`, where a cycle begins.
 
-        If `ways` is given, it supplies the last edges: the shortest way there without the goal.
+        If `paths` is given, it supplies the last edges: the shortest way there without the goal.
         """
         within: list[int] = []
-        while ways is not None and ways.edge[entry] >= 0:
-            within.append(int(ways.edge[entry]))
+        while paths is not None and paths.edge[entry] >= 0:
+            within.append(int(paths.edge[entry]))
             entry = self._graph.edge(within[-1]).source
         return self._graph.path_to(entry) + within[::-1]
 
@@ -272,13 +298,14 @@ class FairRuns:
         The cycle is empty if the run may stay in `entry`.
         """
         cycle: list[int] = []
-        here, put_off = entry, self._enabled_fair_steps(entry)
-        while put_off:
-            way = self._shortest_path(here, inside, step=min(put_off))
-            for edge in map(self._graph.edge, way):
-                put_off = (put_off & self._enabled_fair_steps(edge.target)) - {edge.step}
+        # The fair steps that have been enabled all along the cycle so far, and were never taken.
+        here, neglected = entry, self._enabled_fair_steps(entry)
+        while neglected:
+            path = self._shortest_path(here, inside, step=min(neglected))
+            for edge in map(self._graph.edge, path):
+                neglected = (neglected & self._enabled_fair_steps(edge.target)) - {edge.step}
                 here = edge.target
-            cycle += way
+            cycle += path
         return cycle + self._shortest_path(here, inside, goal=entry)
 
     def _shortest_path(
@@ -288,30 +315,30 @@ class FairRuns:
 
         A step has its turn when it is taken or disabled. Without such a path, the result is empty.
         """
-        came: dict[int, int] = {start: -1}
+        edge_into: dict[int, int] = {start: -1}
         queue = deque([start])
         while goal != start and queue:
             state = queue.popleft()
             for number, edge in self._state_changing_edges(state):
                 if edge.target not in inside:
                     continue
-                is_chance = step is not None and (
+                gives_turn = step is not None and (
                     edge.step == step or step not in self._enabled_fair_steps(edge.target)
                 )
-                if is_chance or edge.target == goal:
-                    return [*self._path_from_parents(state, came), number]
-                if edge.target not in came:
-                    came[edge.target] = number
+                if gives_turn or edge.target == goal:
+                    return [*self._path_from_parents(state, edge_into), number]
+                if edge.target not in edge_into:
+                    edge_into[edge.target] = number
                     queue.append(edge.target)
         return []
 
-    def _path_from_parents(self, state: int, came: dict[int, int]) -> list[int]:
-        """Return the edges that lead to `state`; `came` has the edge into each visited state."""
-        way: list[int] = []
-        while came[state] >= 0:
-            way.append(came[state])
-            state = self._graph.edge(way[-1]).source
-        return way[::-1]
+    def _path_from_parents(self, state: int, edge_into: dict[int, int]) -> list[int]:
+        """Return the edges that lead to `state`, given the edge into each visited state."""
+        path: list[int] = []
+        while edge_into[state] >= 0:
+            path.append(edge_into[state])
+            state = self._graph.edge(path[-1]).source
+        return path[::-1]
 
 
 LOST = "From here no way leads to it any more."
@@ -347,8 +374,8 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
     else:
         owed = _goal_required_flags(graph, goal)
         met = len(graph.starts) - 1 if owed is None else sum(owed)
-        look = _unreachable_trace if goal.kind == "possible" else _lasso_trace
-        trace = look(graph, goal, owed, law)
+        find_trace = _unreachable_trace if goal.kind == "possible" else _lasso_trace
+        trace = find_trace(graph, goal, owed, law)
         if trace is not None and goal.but_for:
             return _check_with_excuses(graph, name, goal)
     if trace is None:
@@ -357,19 +384,19 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
 
 
 def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
-    """Check a failed progress goal again, counting the states of known findings as reaching it."""
-    traps = {
-        trap: is_in
-        for trap, is_in in goal.but_for
-        if any(graph.flags_where(trap, is_in, goal.reads))
+    """Check a failed progress goal again, and let the states of known bugs count as reaching it."""
+    known_bugs = {
+        bug: shows_bug
+        for bug, shows_bug in goal.but_for
+        if any(graph.flags_where(bug, shows_bug, goal.reads))
     }
 
     def reached(*values: object) -> bool:
-        """Return whether the goal is reached, or the state is one that a finding excuses."""
-        return goal.reached(*values) or any(is_in(*values) for is_in in traps.values())
+        """Return whether the goal is reached, or the state shows a known bug."""
+        return goal.reached(*values) or any(shows_bug(*values) for shows_bug in known_bugs.values())
 
     found = _check_goal(graph, name, replace(goal, reached=reached, but_for=()))
-    return replace(found, law=replace(found.law, but_for=tuple(traps)))
+    return replace(found, law=replace(found.law, but_for=tuple(known_bugs)))
 
 
 def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> Trace | None:
@@ -389,8 +416,8 @@ def _unreachable_trace(
 ) -> Trace | None:
     """Return a trace to a state that must be able to reach the goal but cannot, or None."""
     edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
-    can = edges.reach_flags(_goal_flags(graph, goal))
-    for state, is_possible in enumerate(can):
+    can_reach = edges.reach_flags(_goal_flags(graph, goal))
+    for state, is_possible in enumerate(can_reach):
         if not is_possible and (owed is None or owed[state]):
             trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)
             traces.confirm_unreachable(graph.tables.model, trace, goal)
@@ -406,9 +433,9 @@ def _lasso_trace(
     lasso = FairRuns(graph).find_lasso(avoiding, owed)
     if lasso is None:
         return None
-    way = [*lasso.stem, *lasso.cycle]
+    path = [*lasso.stem, *lasso.cycle]
     remark = f"... and so on, from {len(lasso.stem) + 1} again." if lasso.cycle else RESTS
-    trace = _trace_of_edges(graph, way, law, loop=len(lasso.stem), remark=remark)
+    trace = _trace_of_edges(graph, path, law, loop=len(lasso.stem), remark=remark)
     traces.confirm_lasso(graph.tables.model, trace, goal)
     return trace
 
@@ -426,7 +453,8 @@ def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | N
 
 
 def _trace_of_edges(
-    graph: StateGraph, way: list[int], law: LawReport, *, loop: int | None = None, remark: str
+    graph: StateGraph, path: list[int], law: LawReport, *, loop: int | None = None, remark: str
 ) -> Trace:
-    moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in way]
+    """Turn a path of edge numbers from the initial state into a counterexample for `law`."""
+    moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in path]
     return traces.trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)

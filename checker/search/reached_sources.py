@@ -23,9 +23,10 @@ def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
     Raises OSError.
     """
     files = dict(_modules_in(checker))
-    part = ".".join(module.split(".")[:3]) + "."
-    texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(part)}
+    area = ".".join(module.split(".")[:3]) + "."
+    texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(area)}
     waiting = [module, *(name for name, text in texts.items() if b"\n_CACHE_IGNORES" in text)]
+    # The empty name is the parent of the top package, and ends the climb through the packages.
     found, seen = {}, {""}
     while waiting:
         name = waiting.pop()

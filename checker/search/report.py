@@ -25,6 +25,7 @@ def _pickle_as_shared(value: Any) -> tuple[object, ...]:  # noqa: ANN401 - any f
 
 @lru_cache(maxsize=10_000, typed=True)
 def _shared(kind: type, *values: object) -> object:
+    """Build a value from its fields, or return the equal one that was built before."""
     return kind(*values)
 
 
@@ -153,11 +154,11 @@ class Report:
     is_cached: bool = False
     """Whether this report was read from the cache of an earlier search."""
     known: tuple[tuple[str, int], ...] = ()
-    """For each known hole of the protocol, in how many steps it broke an invariant of harm."""
+    """For each known bug of the protocol, in how many steps it violated an invariant."""
     missed_goals: tuple[str, ...] = ()
     """The unreached goals that leave the search undecided. Its scope says which, not the search."""
     has_given_up: bool = False
-    """Whether `stopped_by` names something in the model, so that a new search would end alike."""
+    """Whether `stopped_by` names something in the model, so that a new search would stop too."""
     notes: tuple[str, ...] = ()
     """What a reduced search has assumed or sampled, and how it has checked that."""
     sampled: tuple[str, ...] = ()
@@ -179,15 +180,17 @@ class Report:
     @property
     def failures(self) -> tuple[str, ...]:
         """A sentence for each failure found. If invariants are broken, only those are listed."""
-        said = [f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"]
-        if self.verdict == "unfinished" or said:
-            return tuple(said)
-        said += [
+        sentences = [
+            f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"
+        ]
+        if self.verdict == "unfinished" or sentences:
+            return tuple(sentences)
+        sentences += [
             f"the goal {goal.name} is never reached" for goal in self.goals if not goal.reached
         ]
-        said += [f"the rule {name} never fires" for name in self.dead_rules]
-        said += [f"the rule {name} fires, and is declared dead" for name in self.woken_rules]
-        return tuple(said)
+        sentences += [f"the rule {name} never fires" for name in self.dead_rules]
+        sentences += [f"the rule {name} fires, and is declared dead" for name in self.woken_rules]
+        return tuple(sentences)
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,8 +228,10 @@ def llvmlite_error(error: Exception) -> NoMachineCodeError:
 
     The message of llvmlite itself can be many lines long.
     """
-    said = next((line.strip() for line in str(error).splitlines() if line.strip()), "")
-    return NoMachineCodeError(f"llvmlite cannot be loaded ({type(error).__name__}: {said[:120]})")
+    first_line = next((line.strip() for line in str(error).splitlines() if line.strip()), "")
+    return NoMachineCodeError(
+        f"llvmlite cannot be loaded ({type(error).__name__}: {first_line[:120]})"
+    )
 
 
 STATES_BETWEEN_LOOKS = 256
@@ -257,6 +262,7 @@ def making_lasting_objects() -> Iterator[None]:
     """
     with collector_paused():
         yield
+        # Unfreezing puts all frozen objects into the oldest generation.
         gc.freeze()
         gc.unfreeze()
 
@@ -274,6 +280,7 @@ class Limits:
     progress: ProgressFun | None = None
     started: float = field(default_factory=time.perf_counter)
     said: float = 0.0
+    """When progress was last reported, in seconds since the search began."""
     memory: int | None = None
     """The memory limit of the process, in bytes."""
 
@@ -301,12 +308,12 @@ class Limits:
     def _is_out_of_time(self) -> bool:
         return self.max_seconds is not None and self.seconds() > self.max_seconds
 
-    def report_progress(self, say: Callable[[float], Progress]) -> None:
-        """Report progress if a report is due. `say` builds it from the seconds elapsed."""
+    def report_progress(self, build: Callable[[float], Progress]) -> None:
+        """Report progress if a report is due. `build` builds it from the seconds elapsed."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:
             self.said = seconds
-            self.progress(say(seconds))
+            self.progress(build(seconds))
 
 
 @dataclass(frozen=True, slots=True)

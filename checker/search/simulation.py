@@ -2,7 +2,11 @@
 
 A walk draws one of the enabled steps, then one of its outcomes. It depends only on the model, the
 seed and its own number, not on the version of Python or its hashes. A run that breaks an invariant
-is shrunk to a short one.
+is shrunk to a short one. Walks are a sample, so finding no violation proves nothing.
+
+A state is a *row*: a tuple with the id of each state variable's value. `entries` has, for each
+step, its index and its outcomes in that state, or None if it is disabled. A `Choice` is a move: the
+index of a step, and the index of one of its outcomes. The code calls an invariant a *law*.
 """
 
 import random
@@ -44,7 +48,11 @@ def violation_report(broken: Broken) -> LawReport:
 def is_terminal(row: Row, entries: Entries) -> bool:
     """Return whether no step can change a state. `entries` has each step's outcomes there."""
     changes = (change for entry in filter(None, entries) for change in entry[1])
-    return all(row[at] == value for each in changes for at, value in zip(*each, strict=True))
+    return all(
+        row[position] == value
+        for change in changes
+        for position, value in zip(*change, strict=True)
+    )
 
 
 def state_after(row: Row, entries: Entries, choice: Choice) -> Row:
@@ -71,16 +79,17 @@ class WalkMonitor:
             (law, StateTest(tables, f"the invariant {law.name}", law.holds, law.reads))
             for law in model.laws
         ]
-        self._touched = [
+        self._affected_laws = [
             [each for each in self._laws if set(written) & set(each[1].positions)]
             for written in tables.step_writes
         ]
+        """For each step, the invariants that read a variable that the step writes."""
         self._goals = {
             goal.name: StateTest(tables, f"the goal {goal.name}", goal.reached, goal.reads)
             for goal in model.goals
         }
         accepting = model.accepting
-        self._rest = (
+        self._accepting = (
             None
             if accepting is None
             else StateTest(tables, "the accepting states", accepting.accepts, accepting.reads)
@@ -91,8 +100,8 @@ class WalkMonitor:
 
         `step` led here, or is None at the start. Only invariants that read its writes are checked.
         """
-        for law, question in self._laws if step is None else self._touched[step]:
-            if not question.holds_in(row):
+        for law, test in self._laws if step is None else self._affected_laws[step]:
+            if not test.holds_in(row):
                 return law
         for name in [name for name, goal in self._goals.items() if goal.holds_in(row)]:
             self.reached.add(name)
@@ -101,15 +110,19 @@ class WalkMonitor:
 
     def is_dead_end(self, row: Row, entries: Entries) -> bool:
         """Return whether a state is a dead end: it has no way out, and is not accepting."""
-        return self._rest is not None and is_terminal(row, entries) and not self._rest.holds_in(row)
+        return (
+            self._accepting is not None
+            and is_terminal(row, entries)
+            and not self._accepting.holds_in(row)
+        )
 
     def step_violation(self, row: Row) -> tuple[StepLaw, Choice] | None:
         """Return the first recorded violation of a step invariant from this state, or None."""
-        for breach in self.tables.breaches:
-            reads = self.tables.step_reads[breach.step]
-            if tuple(row[part] for part in reads) == breach.read_ids:
-                law = self.tables.model.step_laws[breach.law]
-                return law, (breach.step, breach.outcome)
+        for violation in self.tables.breaches:
+            reads = self.tables.step_reads[violation.step]
+            if tuple(row[part] for part in reads) == violation.read_ids:
+                law = self.tables.model.step_laws[violation.law]
+                return law, (violation.step, violation.outcome)
         return None
 
 
@@ -171,9 +184,9 @@ class WalkShrinker:
         reads = self._monitor.tables.step_reads[choice[0]]
         read_ids = tuple(row[part] for part in reads)
         return any(
-            (breach.step, breach.outcome, breach.read_ids) == (*choice, read_ids)
-            and self._monitor.tables.model.step_laws[breach.law] is self._broken
-            for breach in self._monitor.tables.breaches
+            (violation.step, violation.outcome, violation.read_ids) == (*choice, read_ids)
+            and self._monitor.tables.model.step_laws[violation.law] is self._broken
+            for violation in self._monitor.tables.breaches
         )
 
 
@@ -186,21 +199,21 @@ class AcyclicRun:
         self.entries = self._successors.outcomes_in(self.row, *self._successors.nothing)
         self.choices: list[Choice] = []
         self._rows = [self.row]
-        self._places = {self.row: 0}
+        self._positions = {self.row: 0}
 
     def take_move(self, choice: Choice) -> None:
         """Take the chosen step and outcome; if that revisits a state, drop the cycle."""
         self.row = state_after(self.row, self.entries, choice)
         self.entries = self._successors.outcomes_in(self.row, self.entries, choice[0])
         self.choices.append(choice)
-        place = self._places.get(self.row)
-        if place is None:
-            self._places[self.row] = len(self._rows)
+        position = self._positions.get(self.row)
+        if position is None:
+            self._positions[self.row] = len(self._rows)
             self._rows.append(self.row)
             return
-        for forgotten in self._rows[place + 1 :]:
-            del self._places[forgotten]
-        del self._rows[place + 1 :], self.choices[place:]
+        for forgotten in self._rows[position + 1 :]:
+            del self._positions[forgotten]
+        del self._rows[position + 1 :], self.choices[position:]
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,32 +270,34 @@ def simulate(
     counterexample is shrunk, and confirmed by replaying the rules. Raises ModelError if the model
     breaks its contract.
     """
-    walkers = _RandomWalker(model, steps, max_seconds)
+    walker = _RandomWalker(model, steps, max_seconds)
     found = None
     for number in range(walks):
-        if found is not None or walkers.is_out_of_time():
+        if found is not None or walker.is_out_of_time():
             break
-        found = walkers.walk(_walk_rng(seed, number))
+        found = walker.walk(_walk_rng(seed, number))
         if progress is not None:
-            progress(walkers.walks, walkers.steps)
-    walkers.monitor.tables.watch.repeat_calls()
-    return walkers.report(seed, found)
+            progress(walker.walks, walker.steps)
+    walker.monitor.tables.watch.repeat_calls()
+    return walker.report(seed, found)
 
 
 def _walk_rng(seed: int, number: int) -> random.Random:
     """Return the random generator of one walk, a different one for each seed and walk number."""
-    return random.Random(f"{seed}/{number}")  # noqa: S311 - a draw that nobody need not guess
+    return random.Random(f"{seed}/{number}")  # noqa: S311 - repeatable, and no secret
 
 
-def _random_below(draws: random.Random, count: int) -> int:
+def _random_below(rng: random.Random, count: int) -> int:
     """Return a random integer below `count`.
 
     It uses only `random()`, the one method whose results are the same in all Python versions.
     """
-    return int(draws.random() * count)
+    return int(rng.random() * count)
 
 
 class _RandomWalker:
+    """Takes random walks through one model, and keeps their statistics."""
+
     def __init__(self, model: Model, most_steps: int, max_seconds: float | None) -> None:
         self.monitor = WalkMonitor(Tables(model))
         self.walks = self.steps = self.rests = 0
@@ -295,11 +310,11 @@ class _RandomWalker:
         spent = time.perf_counter() - self._started
         return self._max_seconds is not None and spent > self._max_seconds
 
-    def walk(self, draws: random.Random) -> FailingWalk | None:
+    def walk(self, rng: random.Random) -> FailingWalk | None:
         """Take one random walk, and return the violation that it found, or None."""
         run = list[Choice]()
         try:
-            found = self._walk_to_violation(draws, run)
+            found = self._walk_to_violation(rng, run)
         except ModelError as error:
             with suppress(ModelError):  # a rule that is not deterministic has no such run
                 moves = trace_of_moves(self._model, run, LawReport("", "", "", "broken")).moves
@@ -308,7 +323,7 @@ class _RandomWalker:
         self._longest = max(self._longest, run, key=len)
         return found
 
-    def _walk_to_violation(self, draws: random.Random, run: list[Choice]) -> FailingWalk | None:
+    def _walk_to_violation(self, rng: random.Random, run: list[Choice]) -> FailingWalk | None:
         """Take one random walk, appending its moves to `run`, and return any violation it finds."""
         self.walks += 1
         successors = self.monitor.successors
@@ -318,7 +333,7 @@ class _RandomWalker:
             found = self._violation_at(row, entries, step, run)
             if found is not None or len(run) == self._most_steps or self.is_out_of_time():
                 return found
-            choice = self._draw_move(draws, entries)
+            choice = self._draw_move(rng, entries)
             if choice is None:
                 self.rests += 1
                 return None
@@ -328,13 +343,13 @@ class _RandomWalker:
             row = state_after(row, entries, choice)
             entries = successors.outcomes_in(row, entries, step)
 
-    def _draw_move(self, draws: random.Random, entries: Entries) -> Choice | None:
+    def _draw_move(self, rng: random.Random, entries: Entries) -> Choice | None:
         """Pick an enabled step and one of its outcomes at random, or None if no step is enabled."""
         enabled = [entry[0] for entry in entries if entry]
         if not enabled:
             return None
-        step = enabled[_random_below(draws, len(enabled))]
-        return step, _random_below(draws, len(step_outcomes(entries, step)))
+        step = enabled[_random_below(rng, len(enabled))]
+        return step, _random_below(rng, len(step_outcomes(entries, step)))
 
     def _violation_at(
         self, row: Row, entries: Entries, step: int | None, run: list[Choice]
@@ -343,9 +358,9 @@ class _RandomWalker:
         law = self.monitor.state_violation(row, step)
         if law is not None:
             return FailingWalk(law, run)
-        breach = self.monitor.step_violation(row)
-        if breach is not None:
-            return FailingWalk(breach[0], [*run, breach[1]])
+        violation = self.monitor.step_violation(row)
+        if violation is not None:
+            return FailingWalk(violation[0], [*run, violation[1]])
         if self._model.accepting is not None and self.monitor.is_dead_end(row, entries):
             return FailingWalk(self._model.accepting, run)
         return None
@@ -354,7 +369,9 @@ class _RandomWalker:
         """Return the report of all walks taken."""
         model, tables = self._model, self.monitor.tables
         fired = {
-            s.rule_name for s, has_fired in zip(model.steps, tables.fired, strict=True) if has_fired
+            step.rule_name
+            for step, has_fired in zip(model.steps, tables.fired, strict=True)
+            if has_fired
         }
         return WalkReport(
             model=model.name,

@@ -1,4 +1,10 @@
-"""The reachable graph of a model in arrays, and its strongly connected components."""
+"""The reachable graph of a model in arrays, and its strongly connected components.
+
+The edges are in compressed sparse row form, which needs no object for each edge. For example,
+`starts` = [0, 2, 3] and `targets` = [0, 1, 0] mean that state 0 has edges to 0 and 1, and that
+state 1 has an edge to 0. A state is stored as a *row*: a tuple with the id of each variable's
+value.
+"""
 
 import sys
 from array import array
@@ -60,20 +66,20 @@ class StateGraph:
 
     def path_to(self, state: int) -> list[int]:
         """Return the edges of a shortest path from the initial state to a state."""
-        way = []
+        path = []
         while self.parents[state] >= 0:
-            way.append(self.parents[state])
-            state = self.edge(way[-1]).source
-        return way[::-1]
+            path.append(self.parents[state])
+            state = self.edge(path[-1]).source
+        return path[::-1]
 
     def flags_where(
-        self, who: str, question: Callable[..., bool], reads: Sequence[str]
+        self, who: str, predicate: Callable[..., bool], reads: Sequence[str]
     ) -> bytearray:
         """Evaluate a predicate on every state, and return 0 or 1 for each.
 
         `reads` names the state variables that the predicate takes. `who` is its name in errors.
         """
-        holds_in, flags = StateTest(self.tables, who, question, reads).holds_in, bytearray()
+        holds_in, flags = StateTest(self.tables, who, predicate, reads).holds_in, bytearray()
         for start in range(0, len(self.rows), STATES_BETWEEN_LOOKS):
             self.require_time()
             flags.extend(map(holds_in, self.rows[start : start + STATES_BETWEEN_LOOKS]))
@@ -103,24 +109,26 @@ def graph_from_tables(tables: Tables, limits: Limits | None = None) -> StateGrap
     return _expand_all(builder, None, None)
 
 
-def _expand_all(recorder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
+def _expand_all(builder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
     """Expand the graph layer by layer, until it is complete or a limit is reached; return it."""
-    graph = recorder.graph
+    graph = builder.graph
     with collector_paused():
-        while recorder.frontier:
+        while builder.frontier:
             if len(graph.layers) - 1 == max_depth or len(graph.rows) > (max_states or sys.maxsize):
                 graph.is_whole = False
                 break
-            behind = len(graph.rows)
-            recorder.expand_layer()
-            if recorder.frontier:
-                graph.layers.append(behind)
+            layer_start = len(graph.rows)
+            builder.expand_layer()
+            if builder.frontier:
+                graph.layers.append(layer_start)
     unexpanded = len(graph.rows) + 1 - len(graph.starts)
     graph.starts.extend([len(graph.targets)] * unexpanded)
     return graph
 
 
 class _Builder:
+    """Builds a state graph by breadth-first search, one layer at a time."""
+
     def __init__(self, graph: StateGraph, successors: Successors[Entry], stop: StopFlag) -> None:
         self._stop = stop
         self.graph = graph
@@ -148,10 +156,10 @@ class _Builder:
         graph, index, row = self.graph, self._index, self.graph.rows[state]
         for step, changes in filter(None, entries):
             for outcome, (positions, ids) in enumerate(changes):
-                fresh = list(row)
-                for position, value in zip(positions, ids):  # noqa: B905 - of one length; hot
-                    fresh[position] = value
-                after = tuple(fresh)
+                successor = list(row)
+                for position, value in zip(positions, ids):  # noqa: B905 - equal lengths, and `strict` is slow
+                    successor[position] = value
+                after = tuple(successor)
                 target = index.get(after)
                 if target is None:
                     target = index[after] = len(graph.rows)
@@ -193,9 +201,9 @@ class _Tarjan:
         self._component = array("q", [-1]) * len(region)
         self._low = array("q", [0]) * len(region)
         """Each node's low-link value in Tarjan's algorithm, or 0 if the node is not visited yet."""
-        self._open: list[int] = []
-        self._sight = 0
-        self._closed = 0
+        self._stack: list[int] = []
+        self._visits = 0
+        self._component_count = 0
 
     def run(self) -> "array[int]":
         """Return each node's strongly connected component; negative outside the region."""
@@ -205,10 +213,11 @@ class _Tarjan:
         return self._component
 
     def _visit_from(self, root: int) -> None:
+        """Search depth first from `root`, and number each component when the search leaves it."""
         path = [(root, self._discover(root), self._targets_of(root))]
         low, component, region = self._low, self._component, self._region
         while path:
-            node, sight, edges = path[-1]
+            node, visit_number, edges = path[-1]
             for target in edges:
                 if not region[target] or component[target] >= 0:
                     continue
@@ -217,30 +226,33 @@ class _Tarjan:
                     break
                 low[node] = min(low[node], low[target])
             else:
+                # All edges are done. If they reach no earlier node on the stack, this node is the
+                # first of its component.
                 path.pop()
-                if low[node] == sight:
+                if low[node] == visit_number:
                     self._pop_component(node)
                 elif path:
                     above = path[-1][0]
                     low[above] = min(low[above], low[node])
 
     def _targets_of(self, node: int) -> Iterator[int]:
+        """Return an iterator over a node's successors, so that its visit can be resumed."""
         return iter(self._targets[self._starts[node] : self._starts[node + 1]])
 
     def _discover(self, node: int) -> int:
         """Give a node the next visit number, push it on the stack, and return that number."""
-        self._sight += 1
-        if self._sight % STATES_BETWEEN_LOOKS == 0:
+        self._visits += 1
+        if self._visits % STATES_BETWEEN_LOOKS == 0:
             self._require_time()
-        self._low[node] = self._sight
-        self._open.append(node)
-        return self._sight
+        self._low[node] = self._visits
+        self._stack.append(node)
+        return self._visits
 
     def _pop_component(self, root: int) -> None:
         """Pop the nodes down to `root` from the stack, and number them as one new component."""
         while True:
-            node = self._open.pop()
-            self._component[node] = self._closed
+            node = self._stack.pop()
+            self._component[node] = self._component_count
             if node == root:
                 break
-        self._closed += 1
+        self._component_count += 1

@@ -1,9 +1,18 @@
 """Symmetry reduction: of all states that differ only in names, only one is searched.
 
-The declared symmetries are verified while the search runs: when a rule has run on a state, its
-counterparts run on the renamed states, and must return the same outcomes with the names permuted.
-Invariants and goals are checked on every renamed state. A counterexample is the same as the one
-that the full search finds.
+For example, two frontends f0 and f1 run the same code. The state (f0 idle, f1 busy) then has the
+same future as (f0 busy, f1 idle), with the names exchanged. The search stores only the smaller of
+the two, the *canonical* state. With n such participants, that saves up to a factor of n!.
+
+This is right if the initial state is symmetric, and renaming a state and then taking a step gives
+the same as taking the corresponding step and then renaming. The model declares a few symmetries,
+which generate a group of permutations, and they are verified while the search runs: when a rule has
+run on a state, its counterparts run on the renamed states, and must return the same outcomes with
+the names permuted. Invariants and goals are checked on every renamed state, so they need not be
+symmetric. A counterexample is the same as the one that the full search finds.
+
+A *part* is a state variable. Each of its values has a number, the value's id, and a state is a
+tuple of such ids (a row).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,7 +29,7 @@ from malachi_model.checker.search.tables import Entries, Row, Tables, Update, ap
 from malachi_model.checker.search.traces import PathLayers, first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
-MOST_EXCHANGES = 5040
+MOST_PERMUTATIONS = 5040
 """The maximum number of permutations in a symmetry group: 7!, for seven participants.
 
 A larger group would not make the search faster.
@@ -28,9 +37,9 @@ A larger group would not make the search faster.
 
 Ids = tuple[int, ...]
 """The value ids of some or all variables of a state."""
-Places = tuple[int, ...]
+IndexMap = tuple[int, ...]
 """A permutation of state variables, steps or names: for each index, its new index."""
-Carrying = tuple[tuple[int, list[int]], ...]
+RenamingPlan = tuple[tuple[int, list[int]], ...]
 """Instructions for renaming a tuple of value ids by a symmetry.
 
 For each id of the result they give its position in the input, and a table from old ids to new ones.
@@ -41,14 +50,14 @@ For each id of the result they give its position in the input, and a table from 
 class Permutation:
     """One permutation of the model's symmetry group. It renames variables, steps and values."""
 
-    parts: Places
+    parts: IndexMap
     """For each state variable, the variable that its value moves to."""
-    steps: Places
+    steps: IndexMap
     known: list[list[int]] = field(init=False)
     """For each state variable and value id, the id of the renamed value in the target variable."""
-    sources: Places = field(init=False)
+    sources: IndexMap = field(init=False)
     """For each state variable, the variable that its value comes from: the inverse of `parts`."""
-    _whole: Carrying = field(init=False)
+    _whole: RenamingPlan = field(init=False)
 
     def __post_init__(self) -> None:
         self.known = [[] for _ in self.parts]
@@ -56,23 +65,23 @@ class Permutation:
         everything = range(len(self.parts))
         self._whole = self.plan_for(everything, everything)
 
-    def plan_for(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
+    def plan_for(self, parts: Sequence[int], to: Sequence[int]) -> RenamingPlan:
         """Return instructions for applying this permutation to some of the state variables.
 
         The input has the value ids of the variables `parts`, and the result those of `to`.
         """
-        places = {part: place for place, part in enumerate(parts)}
+        positions = {part: position for position, part in enumerate(parts)}
         sources = (self.sources[part] for part in to)
-        return tuple((places[source], self.known[source]) for source in sources)
+        return tuple((positions[source], self.known[source]) for source in sources)
 
     def apply(self, row: Ids) -> Ids:
         """Apply this permutation to a state, which is given as a tuple of value ids."""
         return permute_ids(self._whole, row)
 
 
-def permute_ids(carrying: Carrying, ids: Ids) -> Ids:
+def permute_ids(plan: RenamingPlan, ids: Ids) -> Ids:
     """Apply a symmetry to a tuple of value ids, by instructions from `Permutation.plan_for`."""
-    return tuple([known[ids[place]] for place, known in carrying])
+    return tuple([new_ids[ids[position]] for position, new_ids in plan])
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,11 +89,11 @@ class GroupGenerator:
     """A symmetry that the model declares: one generator of its symmetry group."""
 
     symmetry: Symmetry
-    exchange: Permutation
-    reads: tuple[Carrying, ...]
+    permutation: Permutation
+    reads: tuple[RenamingPlan, ...]
     """For each step, how to translate its inputs into the inputs of its symmetric step."""
-    writes: tuple[Carrying, ...]
-    names: Places
+    writes: tuple[RenamingPlan, ...]
+    names: IndexMap
     """How this symmetry permutes the names inside values, such as those of batches.
 
     For each name's index, it has the index of the new name.
@@ -94,7 +103,7 @@ class GroupGenerator:
 class SymmetryGroup(NamedTuple):
     """A model's symmetry group: all permutations, with the identity first."""
 
-    exchanges: tuple[Permutation, ...]
+    permutations: tuple[Permutation, ...]
     made_of: tuple[tuple[int, int], ...]
     """For each permutation, how it was built: an earlier permutation, then one generator."""
     products: tuple[tuple[int, ...], ...]
@@ -106,33 +115,38 @@ class SymmetryGroup(NamedTuple):
 
 
 def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> SymmetryGroup:
-    """Return the group that the declared symmetries generate; raise ModelError if too large."""
+    """Return the group that the declared symmetries generate; raise ModelError if too large.
+
+    This is a breadth-first search from the identity, which appends one generator at a time. A
+    permutation is a triple of index maps: for the state variables, the steps and the names.
+    """
     names = len(declared[0].names) if declared else 0
     sizes = len(model.initial), len(model.steps), names
-    nothing = tuple(tuple(range(size)) for size in sizes)
-    found, made_of, products = {nothing: 0}, [(0, 0)], list[list[int]]()
-    waiting = [nothing]
+    identity = tuple(tuple(range(size)) for size in sizes)
+    found, made_of, products = {identity: 0}, [(0, 0)], list[list[int]]()
+    waiting = [identity]
     for number, first in enumerate(waiting):
         products.append([])
-        for place, each in enumerate(declared):
-            then = each.exchange.parts, each.exchange.steps, each.names
-            both = tuple(
-                tuple(moved[at] for at in places) for moved, places in zip(then, first, strict=True)
+        for generator_index, generator in enumerate(declared):
+            then = generator.permutation.parts, generator.permutation.steps, generator.names
+            composed = tuple(
+                tuple(moved[index] for index in indices)
+                for moved, indices in zip(then, first, strict=True)
             )
-            if both not in found:
-                found[both] = len(waiting)
-                waiting.append(both)
-                made_of.append((number, place))
-            products[-1].append(found[both])
-            if len(found) > MOST_EXCHANGES:
+            if composed not in found:
+                found[composed] = len(waiting)
+                waiting.append(composed)
+                made_of.append((number, generator_index))
+            products[-1].append(found[composed])
+            if len(found) > MOST_PERMUTATIONS:
                 raise ModelError(
-                    f"{model.name}: its symmetries generate over {MOST_EXCHANGES} permutations"
+                    f"{model.name}: its symmetries generate over {MOST_PERMUTATIONS} permutations"
                 )
     permutations = tuple(Permutation(parts, steps) for parts, steps, _ in waiting)
     return SymmetryGroup(permutations, tuple(made_of), tuple(map(tuple, products)))
 
 
-Reading = tuple[int, Row]
+StepInput = tuple[int, Row]
 """A step's index, and the ids of the values that the step reads."""
 
 
@@ -158,13 +172,13 @@ class ClosedTables(Tables):
         """Each declared permutation, paired with whether it is its own inverse."""
         self._intern_renamed([(part, 0) for part in range(len(self.names))])
         for each in declared:
-            if each.exchange.apply(self.initial) != self.initial:
+            if each.permutation.apply(self.initial) != self.initial:
                 raise ModelError(f"the symmetry {each.symmetry.name} changes the initial state")
 
     @property
     def other_permutations(self) -> tuple[Permutation, ...]:
         """All permutations except the identity."""
-        return self.group.exchanges[1:]
+        return self.group.permutations[1:]
 
     def symmetric_states(self, row: Row) -> list[Row]:
         """Return a state and its renamed copy under each permutation; some may be equal."""
@@ -174,10 +188,10 @@ class ClosedTables(Tables):
         """Return the smallest of all states that are symmetric to `row`; it represents them."""
         return min(self.symmetric_states(row))
 
-    def symmetric_inputs(self, step: int, read_ids: Row) -> Iterator[Reading]:
+    def symmetric_inputs(self, step: int, read_ids: Row) -> Iterator[StepInput]:
         """Yield for each permutation the symmetric step and the renamed ids of the values read."""
         reads = self.step_reads[step]
-        for each in self.group.exchanges:
+        for each in self.group.permutations:
             other = each.steps[step]
             yield other, permute_ids(each.plan_for(reads, self.step_reads[other]), read_ids)
 
@@ -186,46 +200,48 @@ class ClosedTables(Tables):
 
         `fresh` lists the new values, as pairs of a state variable and a value id.
         """
-        most = len(fresh) * len(self.group.exchanges)
-        for part, own in fresh:
-            for each, _ in self._declared:
-                target = each.exchange.parts[part]
+        # A value has at most one renamed copy for each permutation. With more, the model's renaming
+        # is no permutation, and this loop might never end.
+        most = len(fresh) * len(self.group.permutations)
+        for part, value_id in fresh:
+            for generator, _ in self._declared:
+                target = generator.permutation.parts[part]
                 before = len(self.values[target])
-                new = self._renamed_id(each, part, own)
-                each.exchange.known[part].append(new)
-                if new == before:
-                    fresh.append((target, new))
+                renamed_id = self._renamed_id(generator, part, value_id)
+                generator.permutation.known[part].append(renamed_id)
+                if renamed_id == before:
+                    fresh.append((target, renamed_id))
                 if len(fresh) > most:
-                    raise _inconsistency_error(each.symmetry, self.names[part])
-        for part, own in fresh:
-            self._compose_renamings(part, own)
+                    raise _inconsistency_error(generator.symmetry, self.names[part])
+        for part, value_id in fresh:
+            self._compose_renamings(part, value_id)
 
-    def _renamed_id(self, by: GroupGenerator, part: int, own: int) -> int:
-        """Return the id of the value into which a symmetry turns value `own` of variable `part`."""
-        symmetry, name = by.symmetry, self.names[part]
+    def _renamed_id(self, generator: GroupGenerator, part: int, value_id: int) -> int:
+        """Return the id of the value into which a symmetry turns this value of variable `part`."""
+        symmetry, name = generator.symmetry, self.names[part]
         who = f"the symmetry {symmetry.name}"
-        value = call_model_function(who, symmetry.renamed, name, self.values[part][own])
-        return super().intern(by.exchange.parts[part], value, who)
+        value = call_model_function(who, symmetry.renamed, name, self.values[part][value_id])
+        return super().intern(generator.permutation.parts[part], value, who)
 
-    def _compose_renamings(self, part: int, own: int) -> None:
+    def _compose_renamings(self, part: int, value_id: int) -> None:
         """Compute what a new value is renamed to by each permutation of the symmetry group.
 
         Raises ModelError if two ways to compose the same permutation disagree.
         """
-        exchanges, made_of, products = self.group
-        exchanges[0].known[part].append(own)
+        permutations, made_of, products = self.group
+        permutations[0].known[part].append(value_id)
 
         def id_after_both(first: int, then: int) -> int:
             """Return the value's id after the permutation `first`, then the symmetry `then`."""
-            before = exchanges[first]
-            known = self._declared[then][0].exchange.known[before.parts[part]]
-            return known[before.known[part][own]]
+            before = permutations[first]
+            known = self._declared[then][0].permutation.known[before.parts[part]]
+            return known[before.known[part][value_id]]
 
-        for exchange, (first, then) in zip(exchanges[1:], made_of[1:], strict=True):
-            exchange.known[part].append(id_after_both(first, then))
-        for first, both in enumerate(products):
-            for then, product in enumerate(both):
-                if exchanges[product].known[part][own] != id_after_both(first, then):
+        for permutation, (first, then) in zip(permutations[1:], made_of[1:], strict=True):
+            permutation.known[part].append(id_after_both(first, then))
+        for first, row_of_products in enumerate(products):
+            for then, product in enumerate(row_of_products):
+                if permutations[product].known[part][value_id] != id_after_both(first, then):
                     raise _inconsistency_error(self._declared[then][0].symmetry, self.names[part])
 
     def is_disabled(self, index: int, read_ids: Row) -> bool:
@@ -233,13 +249,13 @@ class ClosedTables(Tables):
 
         Raises ModelError if it does, but the guard of a symmetric step does not.
         """
-        is_shut = super().is_disabled(index, read_ids)
-        if is_shut:
-            for each, _ in self._declared:
-                other = each.exchange.steps[index]
-                if not super().is_disabled(other, permute_ids(each.reads[index], read_ids)):
-                    raise self._asymmetry_error(each, index, "the guard of ")
-        return is_shut
+        is_disabled = super().is_disabled(index, read_ids)
+        if is_disabled:
+            for generator, _ in self._declared:
+                other = generator.permutation.steps[index]
+                if not super().is_disabled(other, permute_ids(generator.reads[index], read_ids)):
+                    raise self._asymmetry_error(generator, index, "the guard of ")
+        return is_disabled
 
     def run_step(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Update, ...]:
         """Run a rule on new values, and verify that its symmetric counterparts agree with it."""
@@ -250,56 +266,70 @@ class ClosedTables(Tables):
         """Run a step and its symmetric steps, compare them, and keep their outcomes for later."""
         first = index, read_ids
         found = {first: super().run_step(index, read_ids, is_open=is_open)}
-        waiting, held = [first], set[Reading]()
-        for asked in waiting:
-            step, ids = asked
-            for each, is_undone in self._declared:
-                other = each.exchange.steps[step], permute_ids(each.reads[step], ids)
-                if is_undone and other in held:
+        waiting, compared = [first], set[StepInput]()
+        for current in waiting:
+            step, ids = current
+            for generator, is_own_inverse in self._declared:
+                other = generator.permutation.steps[step], permute_ids(generator.reads[step], ids)
+                if is_own_inverse and other in compared:
+                    # This pair was already compared in the other direction.
                     continue
                 if other not in found:
                     found[other] = super().run_step(*other)
                     waiting.append(other)
-                self._check_counterpart(each, step, found[asked], found[other])
-            held.add(asked)
+                self._check_counterpart(generator, step, found[current], found[other])
+            compared.add(current)
         changes = found.pop(first)
-        for (step, ids), answer in found.items():
-            self._ahead[step][ids] = answer
+        for (step, ids), outcomes in found.items():
+            self._ahead[step][ids] = outcomes
         return changes
 
     def _check_counterpart(
-        self, by: GroupGenerator, step: int, mine: tuple[Update, ...], its: tuple[Update, ...]
+        self,
+        generator: GroupGenerator,
+        step: int,
+        outcomes: tuple[Update, ...],
+        counterpart_outcomes: tuple[Update, ...],
     ) -> None:
-        """Raise ModelError unless a step's outcomes `mine`, renamed, match its counterpart's."""
-        if not mine and not its:
+        """Raise ModelError unless a step's outcomes, once renamed, are those of its counterpart."""
+        if not outcomes and not counterpart_outcomes:
             return
-        carrying = by.writes[step]
-        expected = [permute_ids(carrying, change.ids) for change in mine]
-        found = [change.ids for change in its]
+        plan = generator.writes[step]
+        expected = [permute_ids(plan, change.ids) for change in outcomes]
+        found = [change.ids for change in counterpart_outcomes]
         if expected != found and sorted(expected) != sorted(found):
-            raise self._asymmetry_error(by, step)
+            raise self._asymmetry_error(generator, step)
 
     def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
         """Intern a step's outcomes, and also the renamed forms of each value that is new."""
-        changes, closed = super()._intern_outcomes(index, outcomes), self.group.exchanges[0].known
+        changes, already_renamed = (
+            super()._intern_outcomes(index, outcomes),
+            self.group.permutations[0].known,
+        )
         fresh = [
-            (part, own)
+            (part, value_id)
             for part in self.step_writes[index]
-            for own in range(len(closed[part]), len(self.values[part]))
+            for value_id in range(len(already_renamed[part]), len(self.values[part]))
         ]
         if fresh:
             self._intern_renamed(fresh)
         return changes
 
-    def _asymmetry_error(self, by: GroupGenerator, step: int, whose: str = "") -> ModelError:
-        mine, its = (self.model.steps[each].name for each in (step, by.exchange.steps[step]))
+    def _asymmetry_error(
+        self, generator: GroupGenerator, step: int, prefix: str = ""
+    ) -> ModelError:
+        """Return the error for a step, or its guard, that behaves unlike its counterpart."""
+        name, counterpart = (
+            self.model.steps[each].name for each in (step, generator.permutation.steps[step])
+        )
         return ModelError(
-            f"the symmetry {by.symmetry.name} does not hold: {whose}{its} does not do what"
-            f" {whose}{mine} does with the names exchanged"
+            f"the symmetry {generator.symmetry.name} does not hold: {prefix}{counterpart}"
+            f" does not do what {prefix}{name} does with the names exchanged"
         )
 
 
 def _inconsistency_error(symmetry: Symmetry, part: str) -> ModelError:
+    """Return the error for a symmetry whose renaming of values does not fit its group."""
     return ModelError(
         f"the symmetry {symmetry.name} does not hold: when repeated or combined with others, it"
         f" renames values of {part} in a way that contradicts its permutation of variables, steps"
@@ -310,7 +340,7 @@ def _inconsistency_error(symmetry: Symmetry, part: str) -> ModelError:
 def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> GroupGenerator:
     """Convert a declared symmetry from names to indices; raise ModelError if it is invalid."""
     model = tables.model
-    steps = {step.name: place for place, step in enumerate(model.steps)}
+    steps = {step.name: index for index, step in enumerate(model.steps)}
     part_names = [symmetry.parts.get(name, name) for name in tables.names]
     step_names = [symmetry.steps.get(step.name, step.name) for step in model.steps]
     if sorted(part_names) != sorted(tables.names) or sorted(step_names) != sorted(steps):
@@ -320,25 +350,29 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     if set(symmetry.names) != set(symmetry.names.values()):
         raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
     positions = tables.positions_of(part_names)
-    exchange = Permutation(positions, tuple(steps[name] for name in step_names))
-    for step, other in enumerate(exchange.steps):
+    permutation = Permutation(positions, tuple(steps[name] for name in step_names))
+    for step, other in enumerate(permutation.steps):
         matched = zip(_step_variables(tables, step), _step_variables(tables, other), strict=True)
-        if any({exchange.parts[part] for part in mine} != set(its) for mine, its in matched):
+        if any(
+            {permutation.parts[part] for part in variables} != set(counterpart_variables)
+            for variables, counterpart_variables in matched
+        ):
             raise ModelError(
                 f"the symmetry {symmetry.name}: {model.steps[other].name} does not read and"
                 f" write what {model.steps[step].name} does"
             )
-    pairs = tuple(enumerate(exchange.steps))
+    pairs = tuple(enumerate(permutation.steps))
 
     def renaming_plans(
         parts: list[tuple[int, ...]],
     ) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
-        return tuple(exchange.plan_for(parts[step], parts[other]) for step, other in pairs)
+        """Return for each step how to rename its variables in `parts` to its counterpart's."""
+        return tuple(permutation.plan_for(parts[step], parts[other]) for step, other in pairs)
 
     renamed = tuple(names.index(symmetry.names.get(name, name)) for name in names)
     reads = renaming_plans(tables.step_reads)
     writes = renaming_plans(tables.step_writes)
-    return GroupGenerator(symmetry, exchange, reads, writes, renamed)
+    return GroupGenerator(symmetry, permutation, reads, writes, renamed)
 
 
 def _step_variables(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
@@ -369,44 +403,46 @@ class SymmetricChecker(Evaluation):
 
 
 def _symmetric_predicates(
-    tables: ClosedTables, questions: Sequence[Property], combined: Combined
+    tables: ClosedTables, predicates: Sequence[Property], combined: Combined
 ) -> tuple[list[Property], list[int]]:
     """Extend predicates so that they check a state and all its symmetric states.
 
-    Returns the new predicates, and for each the index of the original in `questions`.
+    Returns the new predicates, and for each the index of the original in `predicates`.
     """
     pairs = [
-        (about, place)
-        for place, question in enumerate(questions)
-        for about in _renamed_predicates(tables, question, combined)
+        (renamed, index)
+        for index, predicate in enumerate(predicates)
+        for renamed in _renamed_predicates(tables, predicate, combined)
     ]
-    return [about for about, _ in pairs], [place for _, place in pairs]
+    return [renamed for renamed, _ in pairs], [index for _, index in pairs]
 
 
 def _renamed_predicates(
-    tables: ClosedTables, question: Property, combined: Combined
+    tables: ClosedTables, predicate: Property, combined: Combined
 ) -> Iterator[Property]:
-    """Yield predicates that together evaluate `question` on all states symmetric to a state.
+    """Yield predicates that together evaluate `predicate` on all states symmetric to a state.
 
     Permutations that read the same state variables share one predicate. Its result is `combined`
     (`all` or `any`) over these permutations.
     """
-    ways: dict[Row, list[Carrying]] = {}
-    for exchange in tables.group.exchanges:
-        parts = tuple(sorted(exchange.sources[part] for part in question.parts))
-        ways.setdefault(parts, []).append(exchange.plan_for(parts, question.parts))
+    plans_by_reads: dict[Row, list[RenamingPlan]] = {}
+    for permutation in tables.group.permutations:
+        parts = tuple(sorted(permutation.sources[part] for part in predicate.parts))
+        plans_by_reads.setdefault(parts, []).append(permutation.plan_for(parts, predicate.parts))
     known: dict[Row, bool] = {}
 
     def evaluate(ids: Row) -> bool:
+        """Evaluate the original predicate, with a cache that all permutations share."""
         if ids not in known:
-            known[ids] = question.ask(ids)
+            known[ids] = predicate.ask(ids)
         return known[ids]
 
-    def predicate_over_permutations(carryings: Sequence[Carrying]) -> Callable[[Row], bool]:
-        return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in carryings)
+    def predicate_over_permutations(plans: Sequence[RenamingPlan]) -> Callable[[Row], bool]:
+        """Return a predicate that combines the results for the values renamed by each plan."""
+        return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in plans)
 
-    for parts, carryings in ways.items():
-        yield Property(parts, predicate_over_permutations(carryings))
+    for parts, plans in plans_by_reads.items():
+        yield Property(parts, predicate_over_permutations(plans))
 
 
 class SymmetricSearch(Search):
@@ -426,32 +462,37 @@ class SymmetricSearch(Search):
         self.closed = ClosedTables(model)
         self._images = SymmetricChecker(self.closed)
         super().__init__(model, limits, self._images)
-        self._standing: dict[Row, Row] = {}
+        self._canonical: dict[Row, Row] = {}
         """Maps a state to the symmetric state that the search stores in its place."""
 
-    def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
-        row, seen, standing = self.rows[ordinal], self.seen, self._standing
-        entries = self._step_outcomes(ordinal, inherited, origin)
+    def _expand(self, state_index: int, inherited: Entries, origin: int) -> None:
+        """Compute all successors of a state, and append the canonical forms that are new."""
+        row, seen, canonical = self.rows[state_index], self.seen, self._canonical
+        entries = self._step_outcomes(state_index, inherited, origin)
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for change in changes:
                 after = apply_update(row, change)
-                if after in seen or after in standing:
+                if after in seen or after in canonical:
                     continue
                 least = self.tables.canonical_state(after)
                 if least != after:
-                    standing[after] = least
+                    canonical[after] = least
                 if least not in seen:
                     seen.add(least)
                     self.rows.append(least)
-                    self.parents.append(ordinal)
-                    # The tables know a renamed row as another one.
+                    self.parents.append(state_index)
+                    # A renamed state cannot reuse its parent's outcomes, since any variable may
+                    # have moved.
                     self._origins.append(
                         (entries, step) if least == after else self.successors.nothing
                     )
 
     def counterexample(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
+        # The stored states are canonical forms, so a chain of parents need not be a real run.
+        # Instead, mark backward the states that lead to the violation, and then find a real run
+        # whose canonical forms are all marked.
         starts = [*self._layer_starts(), len(self.rows)]
         if self.judges.violations:
             first = min(self.judges.violations.values())
@@ -466,39 +507,44 @@ class SymmetricSearch(Search):
         images = (
             self.tables.symmetric_inputs(each.step, each.read_ids) for each in self.tables.breaches
         )
-        readings: frozenset[Reading] = frozenset(reading for each in images for reading in each)
+        step_inputs: frozenset[StepInput] = frozenset(
+            step_input for each in images for step_input in each
+        )
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
             leading = frozenset(
                 row
                 for row in rows
-                if self._leads_to(row, marked[-1]) or self._has_step_inputs(row, readings)
+                if self._leads_to(row, marked[-1]) or self._has_step_inputs(row, step_inputs)
             )
             marked.append(leading)
-            readings = frozenset()
+            # Only the last step of the run can be the one that violates a step invariant.
+            step_inputs = frozenset()
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
         return first_counterexample(self.tables, PathLayers(layers, self.tables.breaches))
 
     def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, including an unfinished last layer."""
         start = -1
-        for ordinal, parent in enumerate(self.parents):
+        for state_index, parent in enumerate(self.parents):
             if parent >= start:
-                start = ordinal
+                start = state_index
                 yield start
 
     def _leads_to(self, row: Row, targets: frozenset[Row]) -> bool:
         """Return whether one step leads from `row` to a state that one of `targets` represents."""
-        for look in self.successors.looks:
-            entry = look.table.get(look.getter(row))
+        for cache in self.successors.looks:
+            entry = cache.table.get(cache.getter(row))
             for change in entry[1] if entry else ():
                 after = apply_update(row, change)
-                if self._standing.get(after, after) in targets:
+                if self._canonical.get(after, after) in targets:
                     return True
         return False
 
-    def _has_step_inputs(self, row: Row, readings: frozenset[Reading]) -> bool:
-        """Return whether the state `row` gives some step the inputs that `readings` has for it."""
+    def _has_step_inputs(self, row: Row, step_inputs: frozenset[StepInput]) -> bool:
+        """Return whether some step reads, in the state `row`, just the values listed for it."""
         reads = self.tables.step_reads
-        steps = {step for step, _ in readings}
-        return any((step, tuple(row[part] for part in reads[step])) in readings for step in steps)
+        steps = {step for step, _ in step_inputs}
+        return any(
+            (step, tuple(row[part] for part in reads[step])) in step_inputs for step in steps
+        )

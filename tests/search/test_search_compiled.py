@@ -323,7 +323,7 @@ def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
     given, contexts, logs = Block(len(rows)), [], []
     given.put(0, rows)
     for _ in range(2):
-        context, seen, log = Block(kernels.PLACES), Block(2 << 13), Block(2 << 10)
+        context, seen, log = Block(kernels.CONTEXT_WORDS), Block(2 << 13), Block(2 << 10)
         view = context.view
         view[kernels.IN], view[kernels.IN_COUNT] = given.address, len(rows) // 2
         view[kernels.SEEN], view[kernels.SEEN_SHIFT] = seen.address, 64 - 10

@@ -1,11 +1,16 @@
 """Finds successors that need not be generated, because another order of steps reaches them.
 
+This is a simple form of *sleep sets*: it saves transitions, but leaves out no state.
+
 Two steps commute if neither writes a state variable that the other reads or writes. Suppose that
 state `t` was first reached from `s` by step `a`, and that a step `b` with a lower number commutes
 with `a`. Then taking `b` from `t` gives the same state as taking `b` and then `a` from `s`. The
 state after `b` from `s` is no deeper than `t`. From there, `a` is either taken, or skipped in
 favour of a step with a still higher number, which cannot go on for ever. So every state is found,
 and at the same depth.
+
+For example, step 0 increments x and step 1 increments y. The state (x=0, y=1) was reached by step
+1, so step 0 is skipped there. Its successor (1, 1) is still found, by step 1 from (1, 0).
 
 A skipped step is still looked up, checked and counted. Only its successor is not looked up in the
 visited set.
@@ -25,7 +30,10 @@ def skip_masks(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) 
     all steps with higher numbers, so neither is ever set.
     """
     written = [sum(1 << part for part in set(parts)) for parts in writes]
-    touched = [sum(1 << part for part in {*a, *b}) for a, b in zip(reads, writes, strict=True)]
+    touched = [
+        sum(1 << part for part in {*read, *write})
+        for read, write in zip(reads, writes, strict=True)
+    ]
     words: list[int] = []
     for step in range(len(reads)):
         bits = sum(

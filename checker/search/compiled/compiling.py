@@ -4,6 +4,15 @@ Every value of a kernel is a signed 64-bit word, so there are no types to infer,
 construct becomes a few lines of LLVM IR. A kernel may use assignments, `if`, `while`, `for` over
 `range`, `break`, `return`, arithmetic, comparisons, `min`, `max`, the constants and functions of
 its module, and the instructions of `memory`.
+
+The translation is one recursive walk over the syntax tree. Each variable gets a slot on the stack,
+and LLVM's optimiser later moves it to a register. For example, `x = y + 1` becomes:
+
+    %n.0 = load i64, ptr %y.at
+    %n.1 = add i64 %n.0, 1
+    store i64 %n.1, ptr %x.at
+
+The kernels are also valid Python, so the tests can compare the machine code with the interpreter.
 """
 
 import ast
@@ -39,6 +48,7 @@ PLACE = (
     "%step = mul i64 %b, {}\n%offset = add i64 %a, %step\n"
     "%place = getelementptr i8, ptr null, i64 %offset\n"
 )
+"""LLVM IR that computes the address of element `%b` of the array at `%a`, given its size."""
 WORD, HALF = PLACE.format(8), PLACE.format(4)
 INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
     "load": ("ab", f"{WORD}%x = load i64, ptr %place\nret i64 %x"),
@@ -109,8 +119,8 @@ def translate_to_ir(source: str, constants: Mapping[str, object], called: set[st
 def _define(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
     """Return a function's LLVM IR. It is exported if Python calls it, and otherwise inlined."""
     linkage, inlined = ("", "") if is_called else ("internal", "alwaysinline")
-    given = ", ".join(f"i64 %{each}" for each in parameters)
-    return f"define {linkage} i64 @kernel.{name}({given}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"
+    signature = ", ".join(f"i64 %{each}" for each in parameters)
+    return f"define {linkage} i64 @kernel.{name}({signature}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"
 
 
 class FunctionTranslator:
@@ -136,12 +146,15 @@ class FunctionTranslator:
         self.lines.append("ret i64 0")
 
     def _emit_block(self, statements: Sequence[ast.stmt]) -> None:
+        """Emit code for a series of statements."""
         for each in statements:
             self._emit_statement(each)
 
     def _emit_statement(self, node: ast.stmt) -> None:  # noqa: C901 - a case for each construct
+        """Emit code for one statement. Raises SyntaxError if it is of an unsupported kind."""
         match node:
             case ast.Assign(targets, value):
+                # All values are computed before any is stored, so that `a, b = b, a` works.
                 values = [self._emit_expr(each) for each in _elements(value)]
                 for target in targets:
                     for name, each in zip(_elements(target), values, strict=True):
@@ -155,9 +168,9 @@ class FunctionTranslator:
             case ast.Break():
                 self._end_block(f"br label %{self._exits[-1]}")
             case ast.If(test, body, otherwise):
-                no, end = self._emit_branch(self._emit_is_nonzero(test)), self._fresh_name()
+                else_label, end = self._emit_branch(self._emit_is_nonzero(test)), self._fresh_name()
                 self._emit_block(body)
-                self.lines += [f"br label %{end}", f"{no}:"]
+                self.lines += [f"br label %{end}", f"{else_label}:"]
                 self._emit_block(otherwise)
                 self._begin_block(end)
             case ast.While(test, body, []):
@@ -165,17 +178,19 @@ class FunctionTranslator:
                 self._exits.append(self._emit_branch(self._emit_is_nonzero(test)))
                 self._emit_body_and_close_loop(head, body)
             case ast.For(target, ast.Call(ast.Name("range"), [_] | [_, _] as bounds), body, []):
+                # `range(n)` begins at 0. The counter is hidden, so the body may assign to `target`.
                 first, last = ["0", *map(self._emit_expr, bounds)][-2:]
                 counter, head = self._emit_temporary(first), self._begin_block(self._fresh_name())
-                now = self._emit(f"load i64, ptr {counter}")
-                self._exits.append(self._emit_branch(self._emit(f"icmp slt i64 {now}, {last}")))
-                self.lines.append(f"store i64 {self._emit(f'add i64 {now}, 1')}, ptr {counter}")
-                self._emit_store(target, now)
+                current = self._emit(f"load i64, ptr {counter}")
+                self._exits.append(self._emit_branch(self._emit(f"icmp slt i64 {current}, {last}")))
+                self.lines.append(f"store i64 {self._emit(f'add i64 {current}, 1')}, ptr {counter}")
+                self._emit_store(target, current)
                 self._emit_body_and_close_loop(head, body)
             case _:
                 raise _unsupported_error(node)
 
     def _emit_body_and_close_loop(self, head: str, body: Sequence[ast.stmt]) -> None:
+        """Emit a loop's body, the jump back to the label `head`, and the label after the loop."""
         self._emit_block(body)
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 
@@ -189,20 +204,23 @@ class FunctionTranslator:
             case ast.Constant(int(constant)):
                 return str(int(constant))
             case ast.BinOp(left, ast.FloorDiv(), right):
+                # LLVM's division rounds towards zero, but Python's rounds down.
                 return self._emit_call("floor", [left, right])
             case ast.BinOp(left, operator, right) if type(operator) in OPERATORS:
                 name = OPERATORS[type(operator)]
                 return self._emit(f"{name} i64 {self._emit_expr(left)}, {self._emit_expr(right)}")
             case ast.UnaryOp(ast.USub() | ast.Invert() as operator, operand):
+                # `-x` is `0 - x`, and `~x` is `-1 - x`.
                 zero = 0 if isinstance(operator, ast.USub) else -1
                 return self._emit(f"sub i64 {zero}, {self._emit_expr(operand)}")
             case ast.Compare(left, [operator], [right]) if type(operator) in COMPARISONS:
                 name = COMPARISONS[type(operator)]
-                said = self._emit(
+                comparison = self._emit(
                     f"icmp {name} i64 {self._emit_expr(left)}, {self._emit_expr(right)}"
                 )
-                return self._emit(f"zext i1 {said} to i64")
+                return self._emit(f"zext i1 {comparison} to i64")
             case ast.Call(ast.Name("min" | "max" as name) as function, [first, *rest]) if rest[1:]:
+                # `min(a, b, c)` becomes `min(a, min(b, c))`.
                 return self._emit_call(name, [first, ast.Call(function, rest, [])])
             case ast.Call(ast.Name(name), arguments, []):
                 return self._emit_call(name, arguments)
@@ -211,41 +229,45 @@ class FunctionTranslator:
 
     def _emit_conditional(self, node: ast.expr) -> str:
         """Emit code for a conditional or short-circuit expression, and return its register."""
-        cell, end = self._emit_temporary("0"), self._fresh_name()
+        result, end = self._emit_temporary("0"), self._fresh_name()
         match node:
             case ast.IfExp(test, body, last):
-                no = self._emit_branch(self._emit_is_nonzero(test))
-                self.lines.append(f"store i64 {self._emit_expr(body)}, ptr {cell}")
-                self.lines += [f"br label %{end}", f"{no}:"]
-            case ast.BoolOp(operator, [*some, last]):
-                for each in some:
-                    value, further = self._emit_expr(each), self._fresh_name()
+                else_label = self._emit_branch(self._emit_is_nonzero(test))
+                self.lines.append(f"store i64 {self._emit_expr(body)}, ptr {result}")
+                self.lines += [f"br label %{end}", f"{else_label}:"]
+            case ast.BoolOp(operator, [*operands, last]):
+                for operand in operands:
+                    value, next_label = self._emit_expr(operand), self._fresh_name()
                     name = "ne" if isinstance(operator, ast.And) else "eq"
                     goes_on = self._emit(f"icmp {name} i64 {value}, 0")
-                    self.lines.append(f"store i64 {value}, ptr {cell}")
-                    branch = f"br i1 {goes_on}, label %{further}, label %{end}"
-                    self.lines += [branch, f"{further}:"]
+                    self.lines.append(f"store i64 {value}, ptr {result}")
+                    branch = f"br i1 {goes_on}, label %{next_label}, label %{end}"
+                    self.lines += [branch, f"{next_label}:"]
             case _:
                 raise _unsupported_error(node)
-        self.lines.append(f"store i64 {self._emit_expr(last)}, ptr {cell}")
+        self.lines.append(f"store i64 {self._emit_expr(last)}, ptr {result}")
         self._begin_block(end)
-        return self._emit(f"load i64, ptr {cell}")
+        return self._emit(f"load i64, ptr {result}")
 
     def _emit_call(self, name: str, arguments: Sequence[ast.expr]) -> str:
+        """Emit a call of another kernel or of a primitive, and return the result's register."""
         if self._arities.get(name) != len(arguments):
             raise _unsupported_error(ast.Call(ast.Name(name), list(arguments), []))
-        given = ", ".join(f"i64 {self._emit_expr(each)}" for each in arguments)
-        return self._emit(f"call i64 @kernel.{name}({given})")
+        argument_list = ", ".join(f"i64 {self._emit_expr(each)}" for each in arguments)
+        return self._emit(f"call i64 @kernel.{name}({argument_list})")
 
     def _emit_is_nonzero(self, node: ast.expr) -> str:
+        """Emit code that tests whether an expression is true, and return the test's register."""
         return self._emit(f"icmp ne i64 {self._emit_expr(node)}, 0")
 
     def _emit_store(self, target: ast.expr, value: str) -> None:
+        """Emit code that assigns a register or a constant to the variable `target`."""
         if not isinstance(target, ast.Name):
             raise _unsupported_error(target)
         self.lines.append(f"store i64 {value}, ptr %{target.id}.at")
 
     def _fresh_name(self) -> str:
+        """Return a new name for a register or a label. The dot keeps it apart from Python names."""
         return f"n.{next(self._numbers)}"
 
     def _emit(self, instruction: str) -> str:
@@ -257,6 +279,7 @@ class FunctionTranslator:
     def _emit_temporary(self, value: str) -> str:
         """Allocate a temporary stack variable, store a value in it, and return its name."""
         cell = f"%{self._fresh_name()}"
+        # LLVM moves a variable to a register only if it is allocated in the function's first block.
         self.lines.insert(1, f"{cell} = alloca i64")
         self.lines.append(f"store i64 {value}, ptr {cell}")
         return cell
@@ -283,4 +306,5 @@ def _elements(node: ast.expr) -> Sequence[ast.expr]:
 
 
 def _unsupported_error(node: ast.stmt | ast.expr) -> SyntaxError:
+    """Return the error for Python code that this compiler cannot translate."""
     return SyntaxError(f"a kernel cannot use `{ast.unparse(node).splitlines()[0]}`")

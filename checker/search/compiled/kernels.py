@@ -1,20 +1,29 @@
 """The inner loops (kernels) of the compiled search.
 
+This file is compiled to machine code, so it uses only a small subset of Python (see `compiling`).
+Every value is a 64-bit integer, and many are addresses. `load(a, i)` and `store(a, i, x)` read and
+write word `i` of the array at address `a`, `shifted` is an unsigned right shift, and `fetch` asks
+the processor to prefetch. A word has 8 bytes, so `rows + n * (WORDS * 8)` is the address of row n.
+
 A kernel works on rows. A row is a state packed into WORDS 64-bit words. A kernel's only argument is
 the address of its argument array (`context`), which holds addresses and counts at the indices named
 below. Kernels allocate nothing and raise nothing. A kernel that runs out of room stops, and records
-how far it came.
+in NEXT how far it came.
 
-A hash table caches the results of the model's Python functions. A key has two components: the
-number of a step, guard, invariant or goal (`who`), and the bits of the state that this function
-reads. A slot holds these bits, followed by one more word (`information`). That word holds `who` + 1
-in its upper 16 bits, then the number of outcomes in 16 bits, then the index of the first outcome in
-32 bits. In an empty slot it is 0.
+A hash table with linear probing caches the results of the model's Python functions: its steps,
+guards, invariants and goals. A key has two components: the number of the `function`, and the bits
+of the state that this function reads. A slot holds these bits, followed by one more word, the
+`entry`. That word holds `function` + 1 in its upper 16 bits, then the number of outcomes in 16
+bits, then the index of the first outcome in 32 bits. In an empty slot it is 0.
 
-Each visited state is stored once, in an array called the log. The log has a hash index with entries
-of 32 bits. The low bits of an entry are a state's position in the log, counted from 1. The high
-bits come from the state's hash, and make most comparisons unnecessary. A state counts as visited
-only after all its words were compared.
+For example, a step reads and writes only the lowest two bits of a state. For the state 0b1101 its
+key is 0b01, and the cached outcome might be 0b10. The successor keeps the other bits, and so is
+`(0b1101 & 0b1100) | 0b10`. The same outcome serves every other state that ends in 0b01.
+
+Each visited state is stored once, in an array called the log. The log has a hash index (`seen`)
+with entries of 32 bits. The low bits of an entry are a state's position in the log, counted from 1.
+The high bits (the tag) come from the state's hash, and make most comparisons unnecessary. A state
+counts as visited only after all its words were compared, so a hash collision loses no state.
 
 A row also records the step that first reached its state (ARRIVAL). That field is neither hashed nor
 compared; the module `arrivals` explains its use.
@@ -39,18 +48,18 @@ SLOT = 4
 It is WORDS + 1, rounded up to a power of two.
 """
 
-# Places in a context.
+# The indices of the cells in a kernel's argument array.
 ROWS, FIRST, LAST, NEXT = 0, 1, 2, 3
 """Indices in the argument array of a compiled loop, for the states to process.
 
 These cells hold the address of the states, the range of indices to process, and the index at which
 the loop stopped.
 """
-ASKERS, MASKS = 4, 5
+ACTIVE_COUNT, MASKS = 4, 5
 """Indices in the argument array of a compiled loop, for the steps or predicates to look up.
 
-ASKERS holds their number. MASKS points to one bit mask for each, which selects the bits of a state
-that it reads.
+ACTIVE_COUNT holds their number. MASKS points to one bit mask for each, which selects the bits of a
+state that it reads.
 """
 TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
 """Indices in a kernel's argument array, for the hash table of cached results.
@@ -77,6 +86,7 @@ A miss is the index of a state and the number of the step or predicate that has 
 it.
 """
 TRANSITIONS = 20
+"""Index in a kernel's argument array: the number of transitions that it has counted."""
 SEEN, SEEN_SHIFT, SEEN_LAST, SEEN_LIMIT = 21, 22, 23, 24
 """Indices in a kernel's argument array, for the hash index of the visited states.
 
@@ -97,6 +107,7 @@ These cells hold the list's address, length and capacity. An item has the number
 predicate, its slot in the cache, and a state with that key. Python then computes the results.
 """
 TABLE_COUNT, TABLE_LIMIT = 33, 34
+"""Indices in a kernel's argument array. TABLE_LIMIT is how many more keys the cache may take."""
 HITS, HIT_COUNT = 35, 36
 """Indices in a kernel's argument array: address and length of the list of states found.
 
@@ -117,13 +128,13 @@ target record. Sizes are in 64-bit words.
 ACTIVE = 42
 """Index in a kernel's argument array: the list of steps or predicates to look up.
 
-ASKERS holds its length.
+ACTIVE_COUNT holds its length.
 """
-GUARDS, MOVED = 43, 44
+GUARDS, FUNCTION_OFFSET = 43, 44
 """Indices in the argument array of a compiled loop, for finding guards in the result cache.
 
 A guard is a cheap test that can rule a step out. Its number is its step's number plus the offset at
-GUARDS. MOVED holds this offset while guards are looked up, and 0 while steps are.
+GUARDS. FUNCTION_OFFSET holds this offset while guards are looked up, and 0 while steps are.
 """
 HASHES = 45
 """Index in the argument array of a compiled loop: the address of scratch space.
@@ -142,7 +153,7 @@ MEMBERS = 29
 The steps of a group share one cache look-up. The table has each group's offset and size, followed
 by the steps of all groups.
 """
-MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
+JOINED, JOINED_COUNT, JOINED_ROOM, MOST = 49, 50, 51, 52
 """Indices in a kernel's argument array, for groups of steps that share one cache look-up.
 
 They hold the address, count and capacity of the groups' combined outcomes. MOST points to the
@@ -159,7 +170,7 @@ CANONICAL, CANONICAL_COUNT = 56, 58
 
 Under symmetry reduction they receive the canonical form of each successor.
 """
-EXCHANGES, EXCHANGE_COUNT, EXCHANGE_WORDS = 60, 61, 62
+PERMUTATIONS, PERMUTATION_COUNT, PERMUTATION_WORDS = 60, 61, 62
 """Indices in the argument array of a compiled loop, for the permutations of a symmetry.
 
 These cells hold the address of the permutations, their number, and the size of one.
@@ -182,7 +193,7 @@ SKIPPED = 64
 Each step has a 128-bit mask, with one bit for each step that may have led to the state. The module
 `arrivals` explains why skipping is safe.
 """
-PLACES = 65
+CONTEXT_WORDS = 65
 """The number of 64-bit cells in the array that holds the arguments of a compiled loop."""
 
 BLOCK = 64
@@ -197,7 +208,8 @@ BATCH = 128
 
 It must be a power of two, and more than twice the prefetch distance AHEAD.
 """
-WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
+FUNCTION_SHIFT, COUNT_SHIFT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
+"""The shifts and masks that take a cache entry apart into function, count and first outcome."""
 PENDING = START_MASK
 """Marks a slot of the result cache whose outcomes Python has not computed yet.
 
@@ -209,31 +221,32 @@ ARRIVAL, ARRIVALS = 56, 127
 The field is in the first 64 bits of a packed state, and counts steps from 1.
 """
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
+"""Large odd multipliers for hashing. MIX is 2**64 divided by the golden ratio, as a signed word."""
 
 
 def hash_factor(word: int) -> int:
     """Return the odd multiplier for hashing the 64-bit word number `word` of a packed state."""
-    mixed = product(word + 1, MIX)
-    return product(mixed ^ shifted(mixed, 29), MIX_AGAIN) | 1
+    hashed = product(word + 1, MIX)
+    return product(hashed ^ shifted(hashed, 29), MIX_AGAIN) | 1
 
 
-def finish_hash(mixed: int) -> int:
-    """Finish the hash of a state by scrambling `mixed`, the XOR of its partial hashes."""
-    mixed = product(mixed ^ shifted(mixed, 32), MIX_AGAIN)
-    return mixed ^ shifted(mixed, 32)
+def finish_hash(hashed: int) -> int:
+    """Finish the hash of a state by scrambling `hashed`, the XOR of its partial hashes."""
+    hashed = product(hashed ^ shifted(hashed, 32), MIX_AGAIN)
+    return hashed ^ shifted(hashed, 32)
 
 
-def hash_word(word: int, place: int) -> int:
-    """Hash one 64-bit word of a packed state. `place` is the index of that word."""
-    return product(word ^ shifted(word, 31), hash_factor(place))
+def hash_word(word: int, position: int) -> int:
+    """Hash one 64-bit word of a packed state. `position` is the index of that word."""
+    return product(word ^ shifted(word, 31), hash_factor(position))
 
 
-def state_word(row: int, place: int) -> int:
-    """Return the 64-bit word at index `place` of a packed state, for hashing or comparing.
+def state_word(row: int, position: int) -> int:
+    """Return the 64-bit word at index `position` of a packed state, for hashing or comparing.
 
     The bits that record which step first reached the state are cleared.
     """
-    return load(row, place) & (-1 if place else ~(ARRIVALS << ARRIVAL))
+    return load(row, position) & (-1 if position else ~(ARRIVALS << ARRIVAL))
 
 
 def hash_of(row: int) -> int:
@@ -242,21 +255,21 @@ def hash_of(row: int) -> int:
     The lowest bit selects one of the two halves of the visited set. The upper bits select the
     position in that half's hash index.
     """
-    mixed = 0
+    hashed = 0
     for j in range(WORDS):
-        mixed ^= hash_word(state_word(row, j), j)
-    return finish_hash(mixed)
+        hashed ^= hash_word(state_word(row, j), j)
+    return finish_hash(hashed)
 
 
-def key_hash(row: int, masks: int, who: int) -> int:
-    """Return the hash of a cache key: the step or predicate `who`, and the bits that it reads.
+def key_hash(row: int, masks: int, function: int) -> int:
+    """Return the hash of a cache key: the step or predicate `function`, and the bits that it reads.
 
     `masks` selects these bits from the packed state `row`.
     """
-    mixed = product(who, MIX)
+    hashed = product(function, MIX)
     for j in range(WORDS):
-        mixed += product(load(row, j) & load(masks, j), hash_factor(j))
-    return mixed
+        hashed += product(load(row, j) & load(masks, j), hash_factor(j))
+    return hashed
 
 
 def key_difference(slot: int, row: int, masks: int) -> int:
@@ -270,48 +283,54 @@ def key_difference(slot: int, row: int, masks: int) -> int:
     return different
 
 
-def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> int:
-    """Return the address of the cache slot for the step or predicate `who` in the state `row`.
+def find(table: int, shift: int, last: int, row: int, masks: int, function: int) -> int:
+    """Return the address of the cache slot for the step or predicate `function` in the state `row`.
 
     If no result is cached, return the empty slot where it would go.
     """
-    place = shifted(key_hash(row, masks, who), shift)
-    return find_slot_from(place, table, last, row, masks, who)
+    position = shifted(key_hash(row, masks, function), shift)
+    return find_slot_from(position, table, last, row, masks, function)
 
 
-def find_slot_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
-    """Probe the result cache for the result of step or predicate `who` in the state `row`.
+def find_slot_from(
+    position: int, table: int, last: int, row: int, masks: int, function: int
+) -> int:
+    """Probe the result cache for the result of step or predicate `function` in the state `row`.
 
-    Probing starts at index `place`. Returns the address of the matching slot, or of the first empty
-    slot.
+    Probing starts at index `position`. Returns the address of the matching slot, or of the first
+    empty slot.
     """
     while True:
-        slot = table + place * (SLOT * 8)
-        information = load(slot, WORDS)
-        if information == 0:
+        slot = table + position * (SLOT * 8)
+        entry = load(slot, WORDS)
+        if entry == 0:
             return slot
-        if shifted(information, WHO) == who + 1 and key_difference(slot, row, masks) == 0:
+        if shifted(entry, FUNCTION_SHIFT) == function + 1 and key_difference(slot, row, masks) == 0:
             return slot
-        place = (place + 1) & last
+        position = (position + 1) & last
 
 
-def emit_successors(context: int, row: int, information: int, target: int) -> int:
+def emit_successors(context: int, row: int, entry: int, target: int) -> int:
     """Write the successors from a step's cached outcomes at `target`, except redundant ones.
 
-    `information` comes from the cache entry, and encodes the number and position of the outcomes.
+    `entry` comes from the cache entry, and encodes the number and position of the outcomes.
     Returns the address after the last successor.
     """
-    count = shifted(information, COUNT) & COUNT_MASK
-    outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
-    keeps, arrival = load(context, KEEPS), shifted(load(row, 0), ARRIVAL) & ARRIVALS
+    count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
+    outcome = load(context, OUTCOMES) + (entry & START_MASK) * ((WORDS + 1) * 8)
+    kept_masks, arrival = load(context, KEEPS), shifted(load(row, 0), ARRIVAL) & ARRIVALS
+    # Each step's skip mask has two words. Select the one that has the bit for this arrival.
     skipped = load(context, SKIPPED) + (arrival >> 6) * 8
     store(context, TRANSITIONS, load(context, TRANSITIONS) + count)
     for _ in range(count):
         step = load(outcome, WORDS)
         for j in range(WORDS):
-            word = (state_word(row, j) & load(keeps, step * WORDS + j)) | load(outcome, j)
+            word = (state_word(row, j) & load(kept_masks, step * WORDS + j)) | load(outcome, j)
+            # The first word also records the step by which the successor is reached.
             store(target, j, word if j else word | min(step + 1, ARRIVALS) << ARRIVAL)
         outcome += (WORDS + 1) * 8
+        # A successor that may be skipped is overwritten by the next one. This avoids a branch,
+        # which the processor could not predict.
         target += (~shifted(load(skipped, 2 * step), arrival & 63) & 1) * (WORDS * 8)
     return target
 
@@ -322,6 +341,7 @@ def route_states(context: int, row: int, end: int) -> None:
     There is one buffer for each half of the visited set. The state's hash selects it.
     """
     while row < end:
+        # For a block of states, `odd` gets one bit for each state that belongs to half 1.
         size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
         for number in range(size):
             odd |= (hash_of(row + number * (WORDS * 8)) & 1) << number
@@ -346,20 +366,20 @@ def rows_that_fit(context: int) -> int:
     misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
     return min(
         room_left(context) // max(1, load(context, OUT_MARGIN)),
-        misses // max(1, load(context, ASKERS)),
+        misses // max(1, load(context, ACTIVE_COUNT)),
     )
 
 
-def append_pair(context: int, pairs: int, count: int, index: int, who: int) -> None:
-    """Append a state's index and the number `who` of a step or predicate to an output list.
+def append_pair(context: int, pairs: int, count: int, index: int, function: int) -> None:
+    """Append a state's index and the number `function` of a step or predicate to an output list.
 
     The list is that of cache misses, or of states found. `pairs` and `count` say where the argument
     array `context` has the list's address and length.
     """
     number = load(context, count)
-    place = load(context, pairs) + number * 16
-    store(place, 0, index)
-    store(place, 1, who)
+    position = load(context, pairs) + number * 16
+    store(position, 0, index)
+    store(position, 1, function)
     store(context, count, number + 1)
 
 
@@ -370,54 +390,60 @@ def expand(context: int) -> int:
     neighbouring states share most of their keys, so the slots stay in the processor's cache.
     """
     rows, last, entries = load(context, ROWS), load(context, LAST), load(context, ENTRIES)
-    index, made = load(context, FIRST), load(context, SUCCESSORS)
+    index, successors = load(context, FIRST), load(context, SUCCESSORS)
     while index < last and rows_that_fit(context) > 0:
-        size, target = min(last - index, BLOCK, rows_that_fit(context)), made
-        for turn in range(load(context, ASKERS)):
+        size, target = min(last - index, BLOCK, rows_that_fit(context)), successors
+        for turn in range(load(context, ACTIVE_COUNT)):
             enabled = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while enabled:
                 row = rows + (index + lowest_bit(enabled)) * (WORDS * 8)
                 target = emit_successors(context, row, load(entries, lowest_bit(enabled)), target)
                 enabled &= enabled - 1
-        route_states(context, made, target)
+        route_states(context, successors, target)
         index += size
     store(context, NEXT, index)
     return 0
 
 
-def look_up(context: int, first: int, size: int, who: int) -> int:
-    """Look up the cached results of the step or predicate `who` for up to 64 states.
+def look_up(context: int, first: int, size: int, function: int) -> int:
+    """Look up the cached results of the step or predicate `function` for up to 64 states.
 
-    Returns a bit mask of the states in which `who` has outcomes. It also records the cache entries
-    found, and the misses. Most keys are in the first slot that is tried, and are found without a
-    branch.
+    Returns a bit mask of the states in which `function` has outcomes. It also records the cache
+    entries found, and the misses. Most keys are in the first slot that is tried, and are found
+    without a branch.
     """
     rows = load(context, ROWS) + first * (WORDS * 8)
-    mask, entries = load(context, MASKS) + who * (WORDS * 8), load(context, ENTRIES)
+    mask, entries = load(context, MASKS) + function * (WORDS * 8), load(context, ENTRIES)
     table, shift = load(context, TABLE), load(context, TABLE_SHIFT)
+    # First compute and prefetch all slots, so that the accesses to memory overlap.
     for number in range(size):
-        place = shifted(key_hash(rows + number * (WORDS * 8), mask, who), shift)
-        store(entries, BLOCK + number, place)
-        fetch(table + place * (SLOT * 8), 0)
-    enabled, further = 0, 0
+        position = shifted(key_hash(rows + number * (WORDS * 8), mask, function), shift)
+        store(entries, BLOCK + number, position)
+        fetch(table + position * (SLOT * 8), 0)
+    # Then try each key's first slot, and note in `collided` where it has another key or none.
+    enabled, collided = 0, 0
     for number in range(size):
         slot, row = table + load(entries, BLOCK + number) * (SLOT * 8), rows + number * (WORDS * 8)
-        information = load(slot, WORDS)
-        different = key_difference(slot, row, mask) | (shifted(information, WHO) ^ (who + 1))
-        store(entries, number, information)
-        further |= (different != 0) << number
-        enabled |= has_outcomes(information) << number
-    enabled &= ~further
-    while further:
-        number = lowest_bit(further)
-        place, row = load(entries, BLOCK + number), rows + number * (WORDS * 8)
-        slot = find_slot_from(place, table, load(context, TABLE_LAST), row, mask, who)
-        information = load(slot, WORDS)
-        if information == 0:
-            append_pair(context, MISSES, MISS_COUNT, first + number, who)
-        store(entries, number, information)
-        enabled |= has_outcomes(information) << number
-        further &= further - 1
+        entry = load(slot, WORDS)
+        different = key_difference(slot, row, mask) | (
+            shifted(entry, FUNCTION_SHIFT) ^ (function + 1)
+        )
+        store(entries, number, entry)
+        collided |= (different != 0) << number
+        enabled |= has_outcomes(entry) << number
+    enabled &= ~collided
+    # Probe further for those states. A key that is not in the table is a miss.
+    while collided:
+        number = lowest_bit(collided)
+        position, row = load(entries, BLOCK + number), rows + number * (WORDS * 8)
+        slot = find_slot_from(position, table, load(context, TABLE_LAST), row, mask, function)
+        entry = load(slot, WORDS)
+        if entry == 0:
+            append_pair(context, MISSES, MISS_COUNT, first + number, function)
+        store(entries, number, entry)
+        enabled |= has_outcomes(entry) << number
+        collided &= collided - 1
+    # Prefetch the outcomes, which the caller is about to read.
     bits, outcomes = enabled, load(context, OUTCOMES)
     while bits:
         fetch(outcomes + (load(entries, lowest_bit(bits)) & START_MASK) * ((WORDS + 1) * 8), 0)
@@ -425,9 +451,9 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
     return enabled
 
 
-def has_outcomes(information: int) -> bool:
-    """Return whether the cache entry `information` has at least one outcome."""
-    return information & (COUNT_MASK << COUNT) != 0
+def has_outcomes(entry: int) -> bool:
+    """Return whether the cache entry `entry` has at least one outcome."""
+    return entry & (COUNT_MASK << COUNT_SHIFT) != 0
 
 
 def expand_misses(context: int) -> int:
@@ -438,16 +464,16 @@ def expand_misses(context: int) -> int:
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
-    made = target = load(context, SUCCESSORS)
-    limit = made + (room_left(context) - load(context, OUT_MARGIN)) * (WORDS * 8)
+    successors = target = load(context, SUCCESSORS)
+    limit = successors + (room_left(context) - load(context, OUT_MARGIN)) * (WORDS * 8)
     while index < last and target <= limit:
         pair = load(context, MISSES) + index * 16
-        row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
+        row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
+        slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
         target = emit_successors(context, row, load(slot, WORDS), target)
         index += 1
     store(context, NEXT, index)
-    route_states(context, made, target)
+    route_states(context, successors, target)
     return 0
 
 
@@ -463,8 +489,8 @@ def reserve_misses(context: int) -> int:
     limit = min(load(context, KEY_ROOM), load(context, TABLE_LIMIT))
     while index < last and count < limit:
         pair = load(context, MISSES) + index * 16
-        row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        count += reserve_slot(table, shift, table_last, row, masks, who, keys, count)
+        row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
+        count += reserve_slot(table, shift, table_last, row, masks, function, keys, count)
         index += 1
     store(context, NEXT, index)
     store(context, KEY_COUNT, count)
@@ -472,23 +498,23 @@ def reserve_misses(context: int) -> int:
 
 
 def reserve_slot(
-    table: int, shift: int, last: int, row: int, masks: int, who: int, keys: int, count: int
+    table: int, shift: int, last: int, row: int, masks: int, function: int, keys: int, count: int
 ) -> int:
-    """Reserve a cache slot for the step or predicate `who` in the state `row`.
+    """Reserve a cache slot for the step or predicate `function` in the state `row`.
 
     The new key is listed at index `count` of `keys`. Returns 1, or 0 if the key already had a slot.
     """
-    mask = masks + who * (WORDS * 8)
-    slot = find(table, shift, last, row, mask, who)
+    mask = masks + function * (WORDS * 8)
+    slot = find(table, shift, last, row, mask, function)
     if load(slot, WORDS) != 0:
         return 0
     key = keys + count * ((WORDS + 2) * 8)
-    store(key, 0, who)
+    store(key, 0, function)
     store(key, 1, slot)
     for j in range(WORDS):
         store(slot, j, load(row, j) & load(mask, j))
         store(key, j + 2, load(row, j))
-    store(slot, WORDS, ((who + 1) << WHO) | PENDING)
+    store(slot, WORDS, ((function + 1) << FUNCTION_SHIFT) | PENDING)
     return 1
 
 
@@ -507,23 +533,30 @@ def insert_states(context: int) -> int:
     first, hashes = load(context, FIRST), load(context, HASHES)
     index = first - 2 * AHEAD
     while index < last and logged < limit:
+        # Stage 1, far ahead: hash a state, and prefetch its part of the index.
         if index + 2 * AHEAD < last:
-            mixed = hash_of(rows + (index + 2 * AHEAD) * (WORDS * 8))
-            store(hashes, ring_slot(index + 2 * AHEAD), mixed)
-            fetch(seen + shifted(mixed, shift) * 4, 0)
-            fetch(seen + shifted(mixed, shift) * 4, 3)
-        mixed = load(hashes, ring_slot(index + AHEAD))
-        if shifted(shifted(mixed, 1), portion_shift) == portion:
-            place = candidate_slot(seen, shifted(mixed, shift), seen_last, tag_of(mixed, seen_last))
-            store(hashes, BATCH + ring_slot(index + AHEAD), place)
-            fetch(log + max(0, (load_half(seen, place) & seen_last) - 1) * (WORDS * 8), 0)
-        mixed, row = load(hashes, ring_slot(index)), rows + index * (WORDS * 8)
-        if index >= first and shifted(shifted(mixed, 1), portion_shift) == portion:
-            place = probe(seen, load(hashes, BATCH + ring_slot(index)), seen_last, log, mixed, row)
-            if place >= 0:
+            hashed = hash_of(rows + (index + 2 * AHEAD) * (WORDS * 8))
+            store(hashes, ring_slot(index + 2 * AHEAD), hashed)
+            fetch(seen + shifted(hashed, shift) * 4, 0)
+            fetch(seen + shifted(hashed, shift) * 4, 3)
+        # Stage 2, less far ahead: find the likely entry, and prefetch the state that it points to.
+        hashed = load(hashes, ring_slot(index + AHEAD))
+        if shifted(shifted(hashed, 1), portion_shift) == portion:
+            position = candidate_slot(
+                seen, shifted(hashed, shift), seen_last, tag_of(hashed, seen_last)
+            )
+            store(hashes, BATCH + ring_slot(index + AHEAD), position)
+            fetch(log + max(0, (load_half(seen, position) & seen_last) - 1) * (WORDS * 8), 0)
+        # Stage 3: compare the current state, and append it to the log if it is new.
+        hashed, row = load(hashes, ring_slot(index)), rows + index * (WORDS * 8)
+        if index >= first and shifted(shifted(hashed, 1), portion_shift) == portion:
+            position = probe(
+                seen, load(hashes, BATCH + ring_slot(index)), seen_last, log, hashed, row
+            )
+            if position >= 0:
                 copy_state(log + logged * (WORDS * 8), row)
                 logged += 1
-                store_half(seen, place, tag_of(mixed, seen_last) | logged)
+                store_half(seen, position, tag_of(hashed, seen_last) | logged)
         index += 1
     store(context, NEXT, max(first, index))
     store(context, LOG_COUNT, logged)
@@ -539,45 +572,48 @@ def prefetch_entries(context: int, rows: int, count: int) -> None:
     """Hash `count` states, store the hashes, and prefetch their slots in the visited set."""
     seen, shift, hashes = load(context, SEEN), load(context, SEEN_SHIFT), load(context, HASHES)
     for number in range(count):
-        mixed = hash_of(rows + number * (WORDS * 8))
-        store(hashes, number, mixed)
-        fetch(seen + shifted(mixed, shift) * 4, 0)
+        hashed = hash_of(rows + number * (WORDS * 8))
+        store(hashes, number, hashed)
+        fetch(seen + shifted(hashed, shift) * 4, 0)
 
 
-def tag_of(mixed: int, last: int) -> int:
+def tag_of(hashed: int, last: int) -> int:
     """Return a state's tag: the bits of its hash that the visited set's index stores.
 
     If two tags differ, the states differ, so most states need not be compared in full.
     """
-    return mixed & (START_MASK ^ last)
+    # `last` is the mask of an entry's low bits, which hold the position. The tag has the rest.
+    return hashed & (START_MASK ^ last)
 
 
-def candidate_slot(seen: int, place: int, last: int, tag: int) -> int:
-    """Probe the visited set's index from `place`, for an entry that is empty or has this tag.
+def candidate_slot(seen: int, position: int, last: int, tag: int) -> int:
+    """Probe the visited set's index from `position`, for an entry that is empty or has this tag.
 
     The tag is some bits of a state's hash. Returns the entry's position.
     """
-    entry = load_half(seen, place)
+    entry = load_half(seen, position)
+    # The XOR is at most `last` only if the tags are equal, and the product is 0 for an empty entry.
     while (entry ^ tag) * (entry != 0) > last:
-        place = (place + 1) & last
-        entry = load_half(seen, place)
-    return place
+        position = (position + 1) & last
+        entry = load_half(seen, position)
+    return position
 
 
-def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> int:
+def probe(seen: int, position: int, last: int, log: int, hashed: int, row: int) -> int:
     """Return the free index position for a new state, or -1 if the visited set has the state."""
-    tag = tag_of(mixed, last)
+    tag = tag_of(hashed, last)
     while True:
-        entry = load_half(seen, place)
+        entry = load_half(seen, position)
         if entry == 0:
-            return place
+            return position
         if (entry ^ tag) <= last:
-            known, different = log + ((entry ^ tag) - 1) * (WORDS * 8), 0
+            # The tags are equal, so the XOR leaves the stored state's position. Compare in full.
+            stored, different = log + ((entry ^ tag) - 1) * (WORDS * 8), 0
             for j in range(WORDS):
-                different |= state_word(known, j) ^ state_word(row, j)
+                different |= state_word(stored, j) ^ state_word(row, j)
             if different == 0:
                 return -1
-        place = (place + 1) & last
+        position = (position + 1) & last
 
 
 def copy_state(target: int, row: int) -> None:
@@ -595,7 +631,7 @@ def check_states(context: int) -> int:
     index, last, entries = load(context, FIRST), load(context, LAST), load(context, ENTRIES)
     while index < last:
         size = min(BLOCK, last - index)
-        for turn in range(load(context, ASKERS)):
+        for turn in range(load(context, ACTIVE_COUNT)):
             hit = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while hit:
                 count_state(context, load(entries, lowest_bit(hit)))
@@ -605,10 +641,10 @@ def check_states(context: int) -> int:
     return 0
 
 
-def count_state(context: int, information: int) -> None:
+def count_state(context: int, entry: int) -> None:
     """Count one more state for the invariant or goal that a cache entry belongs to."""
-    tallies, who = load(context, TALLIES), shifted(information, WHO) - 1
-    store(tallies, who, load(tallies, who) + 1)
+    tallies, function = load(context, TALLIES), shifted(entry, FUNCTION_SHIFT) - 1
+    store(tallies, function, load(tallies, function) + 1)
 
 
 def tally_misses(context: int) -> int:
@@ -620,11 +656,11 @@ def tally_misses(context: int) -> int:
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     for index in range(load(context, MISS_COUNT)):
         pair = load(context, MISSES) + index * 16
-        row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
-        information = load(slot, WORDS)
-        if shifted(information, COUNT) & COUNT_MASK:
-            count_state(context, information)
+        row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
+        slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
+        entry = load(slot, WORDS)
+        if shifted(entry, COUNT_SHIFT) & COUNT_MASK:
+            count_state(context, entry)
     return 0
 
 
@@ -648,12 +684,12 @@ def reindex_states(context: int) -> int:
         size = min(BATCH, last - index)
         prefetch_entries(context, load(context, LOG) + index * (WORDS * 8), size)
         for number in range(size):
-            mixed = load(hashes, number)
-            if shifted(shifted(mixed, 1), portion_shift) == portion:
-                place = shifted(mixed, shift)
-                while load_half(seen, place) != 0:
-                    place = (place + 1) & seen_last
-                store_half(seen, place, tag_of(mixed, seen_last) | (index + number + 1))
+            hashed = load(hashes, number)
+            if shifted(shifted(hashed, 1), portion_shift) == portion:
+                position = shifted(hashed, shift)
+                while load_half(seen, position) != 0:
+                    position = (position + 1) & seen_last
+                store_half(seen, position, tag_of(hashed, seen_last) | (index + number + 1))
         index += size
     return 0
 
@@ -668,10 +704,10 @@ def rehash_cache(context: int) -> int:
     masks = load(context, MASKS)
     for index in range(load(context, LAST)):
         slot = old + index * (SLOT * 8)
-        information = load(slot, WORDS)
-        if information != 0 and (information & START_MASK) != PENDING:
-            who = shifted(information, WHO) - 1
-            target = find(table, shift, table_last, slot, masks + who * (WORDS * 8), who)
+        entry = load(slot, WORDS)
+        if entry != 0 and (entry & START_MASK) != PENDING:
+            function = shifted(entry, FUNCTION_SHIFT) - 1
+            target = find(table, shift, table_last, slot, masks + function * (WORDS * 8), function)
             for j in range(WORDS + 1):
                 store(target, j, load(slot, j))
     return 0
@@ -701,29 +737,29 @@ def find_parents(context: int) -> int:
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
         leads = False
-        for turn in range(load(context, ASKERS)):
-            who = load(active, turn)
-            slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
+        for turn in range(load(context, ACTIVE_COUNT)):
+            function = load(active, turn)
+            slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
             leads = leads or leads_to_target(context, row, load(slot, WORDS))
         if leads:
             append_pair(context, HITS, HIT_COUNT, index, 0)
     return 0
 
 
-def leads_to_target(context: int, row: int, information: int) -> bool:
+def leads_to_target(context: int, row: int, entry: int) -> bool:
     """Return whether any outcome of a cache entry leads from the state `row` to a target state.
 
     The targets are passed in place of the visited set.
     """
-    outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
-    keeps, made = load(context, KEEPS), load(context, TO)
+    outcome = load(context, OUTCOMES) + (entry & START_MASK) * ((WORDS + 1) * 8)
+    keeps, successor = load(context, KEEPS), load(context, TO)
     seen, shift, last = load(context, SEEN), load(context, SEEN_SHIFT), load(context, SEEN_LAST)
-    for _ in range(shifted(information, COUNT) & COUNT_MASK):
+    for _ in range(shifted(entry, COUNT_SHIFT) & COUNT_MASK):
         keep = keeps + load(outcome, WORDS) * (WORDS * 8)
         for j in range(WORDS):
-            store(made, j, (load(row, j) & load(keep, j)) | load(outcome, j))
-        mixed = hash_of(made)
-        if probe(seen, shifted(mixed, shift), last, load(context, LOG), mixed, made) < 0:
+            store(successor, j, (load(row, j) & load(keep, j)) | load(outcome, j))
+        hashed = hash_of(successor)
+        if probe(seen, shifted(hashed, shift), last, load(context, LOG), hashed, successor) < 0:
             return True
         outcome += (WORDS + 1) * 8
     return False
@@ -739,6 +775,7 @@ def repack_states(context: int) -> int:
         for j in range(width):
             store(target, j, 0)
         for number in range(count):
+            # A field has five words: old word, old shift, mask, new word and new shift.
             field = fields + number * 40
             value = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
             word = load(field, 3)
@@ -756,21 +793,27 @@ def list_step_keys(context: int) -> int:
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
-    members, keys, moved = load(context, MEMBERS), load(context, KEYS), load(context, MOVED)
+    members, keys, offset = (
+        load(context, MEMBERS),
+        load(context, KEYS),
+        load(context, FUNCTION_OFFSET),
+    )
     index, last, count = load(context, FIRST), load(context, IN_COUNT), load(context, KEY_COUNT)
     limit = min(load(context, KEY_ROOM), load(context, TABLE_LIMIT))
     while index < last:
+        # A key has the group's number, its slot, and then, at byte 16, a state.
         group = load(context, IN) + index * ((WORDS + 2) * 8)
         first, size = load(members, 2 * load(group, 0)), load(members, 2 * load(group, 0) + 1)
         if count + size > limit:
             break
         for turn in range(size):
-            who = load(members, first + turn)
-            guard = who + load(context, GUARDS)
+            function = load(members, first + turn)
+            guard = function + load(context, GUARDS)
             slot = find(table, shift, table_last, group + 16, masks + guard * (WORDS * 8), guard)
-            if moved != 0 or shifted(load(slot, WORDS), COUNT) & COUNT_MASK:
+            # The first pass lists every guard, and the second each step whose guard holds.
+            if offset != 0 or shifted(load(slot, WORDS), COUNT_SHIFT) & COUNT_MASK:
                 count += reserve_slot(
-                    table, shift, table_last, group + 16, masks, who + moved, keys, count
+                    table, shift, table_last, group + 16, masks, function + offset, keys, count
                 )
         index += 1
     store(context, NEXT, index)
@@ -788,35 +831,43 @@ def compose_groups(context: int) -> int:
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     members, outcomes = load(context, MEMBERS), load(context, OUTCOMES)
     index, last = load(context, FIRST), load(context, IN_COUNT)
-    made, most = load(context, MADE_COUNT), load(context, MOST)
+    joined, most = load(context, JOINED_COUNT), load(context, MOST)
     while index < last:
+        # A key has the group's number, its slot, and then, at byte 16, a state.
         group = load(context, IN) + index * ((WORDS + 2) * 8)
-        asker = load(group, 0)
-        first, size = load(members, 2 * asker), load(members, 2 * asker + 1)
+        group_number = load(group, 0)
+        first, size = load(members, 2 * group_number), load(members, 2 * group_number + 1)
         count = 0
         for turn in range(size):
-            who = load(members, first + turn)
-            slot = find(table, shift, table_last, group + 16, masks + who * (WORDS * 8), who)
-            information = load(slot, WORDS)
-            own = shifted(information, COUNT) & COUNT_MASK
-            if made + count + own > load(context, MADE_ROOM):
+            function = load(members, first + turn)
+            slot = find(
+                table, shift, table_last, group + 16, masks + function * (WORDS * 8), function
+            )
+            entry = load(slot, WORDS)
+            step_count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
+            if joined + count + step_count > load(context, JOINED_ROOM):
+                # There is no room. Python enlarges the array, and calls again from this group on.
                 count = -1
                 break
-            source = outcomes + (information & START_MASK) * ((WORDS + 1) * 8)
-            target = load(context, MADE) + (made + count) * ((WORDS + 1) * 8)
-            for word in range(own * (WORDS + 1)):
+            source = outcomes + (entry & START_MASK) * ((WORDS + 1) * 8)
+            target = load(context, JOINED) + (joined + count) * ((WORDS + 1) * 8)
+            for word in range(step_count * (WORDS + 1)):
                 store(target, word, load(source, word))
-            count += own
+            count += step_count
         if count < 0:
             break
         store(
-            load(group, 1), WORDS, ((asker + 1) << WHO) | (min(count, COUNT_MASK) << COUNT) | made
+            load(group, 1),
+            WORDS,
+            ((group_number + 1) << FUNCTION_SHIFT)
+            | (min(count, COUNT_MASK) << COUNT_SHIFT)
+            | joined,
         )
-        store(most, asker, max(load(most, asker), count))
-        made += count
+        store(most, group_number, max(load(most, group_number), count))
+        joined += count
         index += 1
     store(context, NEXT, index)
-    store(context, MADE_COUNT, made)
+    store(context, JOINED_COUNT, joined)
     return 0
 
 
@@ -825,21 +876,22 @@ def canonicalise(context: int) -> int:
 
     That state goes to the output buffer that its own hash selects.
     """
-    for taker in range(2):
-        store(context, CANONICAL_COUNT + taker, 0)
+    for half in range(2):
+        store(context, CANONICAL_COUNT + half, 0)
     for partition in range(2):
         row = load(context, OUT + partition)
         for _ in range(load(context, OUT_COUNT + partition)):
             least = least_symmetric_state(context, row)
-            taker = hash_of(least) & 1
-            taken = load(context, CANONICAL_COUNT + taker)
-            copy_state(load(context, CANONICAL + taker) + taken * (WORDS * 8), least)
-            store(context, CANONICAL_COUNT + taker, taken + 1)
+            half = hash_of(least) & 1
+            taken = load(context, CANONICAL_COUNT + half)
+            copy_state(load(context, CANONICAL + half) + taken * (WORDS * 8), least)
+            store(context, CANONICAL_COUNT + half, taken + 1)
             row += WORDS * 8
     for partition in range(2):
-        made = load(context, CANONICAL + partition)
+        # Swap the two pairs of buffers, so that OUT holds the canonical states.
+        filled = load(context, CANONICAL + partition)
         store(context, CANONICAL + partition, load(context, OUT + partition))
-        store(context, OUT + partition, made)
+        store(context, OUT + partition, filled)
         store(context, OUT_COUNT + partition, load(context, CANONICAL_COUNT + partition))
     return 0
 
@@ -847,37 +899,40 @@ def canonicalise(context: int) -> int:
 def least_symmetric_state(context: int, row: int) -> int:
     """Return the address of the smallest of a packed state and all its symmetric states."""
     least, image = row, load(context, IMAGE)
-    exchange = load(context, EXCHANGES)
-    for _ in range(load(context, EXCHANGE_COUNT)):
-        if is_less_permuted(exchange, row, least):
-            permute_state(exchange, row, image)
+    permutation = load(context, PERMUTATIONS)
+    for _ in range(load(context, PERMUTATION_COUNT)):
+        if is_less_permuted(permutation, row, least):
+            permute_state(permutation, row, image)
             least = image
-        exchange += load(context, EXCHANGE_WORDS) * 8
+        permutation += load(context, PERMUTATION_WORDS) * 8
     return least
 
 
-def is_less_permuted(exchange: int, row: int, least: int) -> bool:
+def is_less_permuted(permutation: int, row: int, least: int) -> bool:
     """Return whether the state `row`, after a symmetry permutation, is less than `least`."""
-    field = exchange + (WORDS + 1) * 8
-    for _ in range(load(exchange, 0)):
-        known = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
-        word = load(load(field, 3), known)
-        own = load(least, load(field, 4)) & load(field, 5)
-        if word != own:
-            return shifted(word, load(field, 6)) < shifted(own, load(field, 6))
+    # Compare field by field, and stop at the first difference. Each field has the 7 words that are
+    # described at PERMUTATIONS: 0 to 2 for the source, 3 for the table, and 4 to 6 for the result.
+    field = permutation + (WORDS + 1) * 8
+    for _ in range(load(permutation, 0)):
+        value_id = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
+        renamed = load(load(field, 3), value_id)
+        current = load(least, load(field, 4)) & load(field, 5)
+        if renamed != current:
+            return shifted(renamed, load(field, 6)) < shifted(current, load(field, 6))
         field += 56
     return False
 
 
-def permute_state(exchange: int, row: int, image: int) -> None:
+def permute_state(permutation: int, row: int, image: int) -> None:
     """Apply a symmetry permutation to a packed state, and write the result at address `image`."""
     for j in range(WORDS):
-        store(image, j, load(row, j) & load(exchange, j + 1))
-    field = exchange + (WORDS + 1) * 8
-    for _ in range(load(exchange, 0)):
-        known = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
+        store(image, j, load(row, j) & load(permutation, j + 1))
+    # Then add each renamed field. Its 7 words are described at PERMUTATIONS.
+    field = permutation + (WORDS + 1) * 8
+    for _ in range(load(permutation, 0)):
+        value_id = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
         word = load(field, 4)
-        store(image, word, load(image, word) | load(load(field, 3), known))
+        store(image, word, load(image, word) | load(load(field, 3), value_id))
         field += 56
 
 

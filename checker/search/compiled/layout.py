@@ -1,7 +1,11 @@
 """The bit layout of a packed state: which bits hold each state variable.
 
-The code calls a state variable a part, and a packed state a row. A variable's bits hold the id of
-its value.
+The code calls a state variable a part, and a packed state a row. Each distinct value of a variable
+has a small number, its id, and the variable's bits hold that id. For example, variables with 4 and
+7 values need 2 and 3 bits, and the ids 1 and 5 are packed as 0b101_01.
+
+The search finds new values as it runs. When an id no longer fits, all states are repacked in a
+wider layout. That is slow, so spare bits go to the variables that are most likely to grow.
 """
 
 from collections.abc import Sequence
@@ -12,6 +16,7 @@ from malachi_model.checker.search.compiled.kernels import ARRIVAL
 PRESENT = 1 << 63
 """A bit that is set in every packed state, so that no packed state is all zeros."""
 BITS = 64
+"""The number of bits in a word."""
 
 
 Field = tuple[int, int, int]
@@ -20,7 +25,7 @@ Field = tuple[int, int, int]
 
 def ids_in_fields(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
     """Return the value ids that the given bit fields of a packed state hold."""
-    return tuple([(words[word] >> shift) & kept for word, shift, kept in fields])
+    return tuple([(words[word] >> shift) & mask for word, shift, mask in fields])
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +47,8 @@ class BitLayout:
     def pack_ids(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
         """Pack the value ids of some state variables into 64-bit words; other bits are zero."""
         words, word, shift = [0] * self.words, self.word, self.shift
-        for part, known in zip(parts, ids):  # noqa: B905 - of one length; hot
-            words[word[part]] |= known << shift[part]
+        for part, value_id in zip(parts, ids):  # noqa: B905 - of one length; hot
+            words[word[part]] |= value_id << shift[part]
         return words
 
     def pack_state(self, ids: Sequence[int]) -> list[int]:
@@ -73,27 +78,30 @@ def layout_for(
     `before` has the counts at an earlier time. Spare bits go to the variables whose counts grew,
     the fastest first.
     """
-    needs = [max(1, (count - 1).bit_length()) for count in counts]
+    needed_widths = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
-    while _assign_words(needs, words) is None:
+    while _assign_words(needed_widths, words) is None:
         words += 1
     growth = [count / max(1, old) for count, old in zip(counts, before or counts, strict=True)]
-    eager = sorted(range(len(counts)), key=lambda part: (-growth[part], -counts[part]))
-    growing = [part for part in eager if growth[part] > 1 or counts[part] == 1]
-    widths, placed = list(needs), _assign_words(needs, words)
-    assert placed is not None, "so many words were tried"
+    by_growth = sorted(range(len(counts)), key=lambda part: (-growth[part], -counts[part]))
+    # A variable that has only its initial value may not have begun to change yet.
+    growing = [part for part in by_growth if growth[part] > 1 or counts[part] == 1]
+    widths, word_of = list(needed_widths), _assign_words(needed_widths, words)
+    assert word_of is not None, "so many words were tried"
     free = _free_bits(words)
-    for part, word in enumerate(placed):
+    for part, word in enumerate(word_of):
         free[word] -= widths[part]
-    for part in (*growing, *growing, *eager) * 2:
-        if free[placed[part]]:
-            free[placed[part]] -= 1
+    # Hand out the spare bits one at a time: up to six for a growing variable, and two for others.
+    for part in (*growing, *growing, *by_growth) * 2:
+        if free[word_of[part]]:
+            free[word_of[part]] -= 1
             widths[part] += 1
-    return _build_layout(widths, placed, words)
+    return _build_layout(widths, word_of, words)
 
 
 def _free_bits(words: int) -> list[int]:
     """Return for each 64-bit word of a packed state how many bits are free for value ids."""
+    # The top bits of the first word hold PRESENT, and the step that first reached the state.
     return [ARRIVAL, *[BITS] * (words - 1)]
 
 

@@ -1,8 +1,14 @@
 """Hash tables in which compiled code finds cached results of rules, invariants and goals.
 
-Python fills them. Steps that read nearly the same state variables form a group, which needs only
-one look-up. A group's entry is built from the entries of its steps, so Python evaluates only single
-steps.
+The model's functions are pure, so a result depends only on the state variables (*parts*) that the
+function reads. A table's key is the function's number and those bits of a packed state. The
+compiled loops (`k`, for kernels) list the keys that they miss, and Python fills them in. The loops
+get their arguments in an array, the `context`, at indices such as `k.FIRST`.
+
+Steps that read nearly the same state variables form a group, which needs only one look-up. For
+example, if one step reads x and another reads x and y, a single entry for (x, y) holds the outcomes
+of both. A group's entry is built from the entries of its steps, so Python evaluates only single
+steps, and still runs the first step only once for each x.
 """
 
 from array import array
@@ -39,6 +45,7 @@ class RuleEvaluator:
         self.tables: Tables = begun.tables
         self.layout = layout
         self._fresh: list[tuple[int, Row, tuple[Update, ...]]] = []
+        """The rule calls of the current batch, kept in case they have to be packed again."""
         self._known = {
             (look.step, ids_of(key, look.reads)): entry[1] if entry else ()
             for look in begun.successors.looks
@@ -48,11 +55,11 @@ class RuleEvaluator:
 
         The key is the step and the ids of the values that it read.
         """
-        self.is_noting = False
+        self.is_recording = False
         """Whether rule calls and their results are recorded, as checkpoints need."""
         self.calls = array("q")
         """The rule calls recorded so far: for each, the step's index and the value ids read."""
-        self._answered = array("q")
+        self._results = array("q")
         self._sum = 0
 
     @property
@@ -61,26 +68,27 @@ class RuleEvaluator:
         guards = (step.guard.reads if step.guard else () for step in self.tables.model.steps)
         return [*self.tables.step_reads, *map(self.tables.positions_of, guards)]
 
-    def evaluate(self, who: int, words: Words) -> Records:
-        """Evaluate the step or guard number `who` on a packed state, and return packed outcomes.
+    def evaluate(self, function: int, words: Words) -> Records:
+        """Evaluate the step or guard with this number on a packed state; return packed outcomes.
 
         A guard gives one dummy outcome if it holds, and none otherwise.
         """
-        is_guard, who = divmod(who, len(self._fields))
-        ids = ids_in_fields(words, self._fields[who])
+        # The guards are numbered after the steps, in the same order.
+        is_guard, function = divmod(function, len(self._fields))
+        ids = ids_in_fields(words, self._fields[function])
         if is_guard:
-            return NOTHING if self.tables.is_disabled(who, ids) else [0] * (len(words) + 1)
-        changes = self._known.pop((who, ids), None)
+            return NOTHING if self.tables.is_disabled(function, ids) else [0] * (len(words) + 1)
+        changes = self._known.pop((function, ids), None)
         if changes is None:
-            if self.is_noting:
-                changes = self._run_and_record(who, ids)
+            if self.is_recording:
+                changes = self._run_and_record(function, ids)
             else:
-                changes = self.tables.run_step(who, ids, is_open=True)
-        self._fresh.append((who, ids, changes))
+                changes = self.tables.run_step(function, ids, is_open=True)
+        self._fresh.append((function, ids, changes))
         records: Records = []
         for change in changes:
             records += self._layout.pack_ids(change.positions, change.ids)
-            records.append(who)
+            records.append(function)
         return records
 
     @property
@@ -99,13 +107,13 @@ class RuleEvaluator:
         self.calls.extend(ids)
         changes = self.tables.run_step(step, ids)
         for change in changes:
-            self._answered.extend(change.ids)
+            self._results.extend(change.ids)
         return changes
 
     def checksum(self) -> int:
         """Fold the newly recorded results of the rules into the running checksum, and return it."""
-        self._sum = crc32(self._answered, self._sum)
-        self._answered = array("q")
+        self._sum = crc32(self._results, self._sum)
+        self._results = array("q")
         return self._sum
 
     def repeat_calls(self, calls: "array[int]") -> bool:
@@ -114,17 +122,17 @@ class RuleEvaluator:
         Return False if a call refers to a value that does not exist, which means that the rules
         differ.
         """
-        values, self.is_noting = self.tables.values, True
-        place = 0
-        while place < len(calls):
-            step = calls[place]
-            end = place + 1 + len(self.tables.step_reads[step])
-            ids = tuple(calls[place + 1 : end])
-            known = (len(values[part]) for part in self.tables.step_reads[step])
-            if any(each >= count for each, count in zip(ids, known, strict=True)):
+        values, self.is_recording = self.tables.values, True
+        position = 0
+        while position < len(calls):
+            step = calls[position]
+            end = position + 1 + len(self.tables.step_reads[step])
+            ids = tuple(calls[position + 1 : end])
+            counts = (len(values[part]) for part in self.tables.step_reads[step])
+            if any(value_id >= count for value_id, count in zip(ids, counts, strict=True)):
                 return False
             self._known[step, ids] = self._run_and_record(step, ids)
-            place = end
+            position = end
         return True
 
     def finish_batch(self) -> bool:
@@ -148,8 +156,8 @@ class PredicateEvaluator:
     def __init__(self, judges: Evaluation, layout: BitLayout) -> None:
         self.judges = judges
         by_parts: dict[Row, list[int]] = {}
-        for place, law in enumerate(judges.laws):
-            by_parts.setdefault(law.parts, []).append(place)
+        for index, law in enumerate(judges.laws):
+            by_parts.setdefault(law.parts, []).append(index)
         self.laws = list(by_parts.values())
         """The invariants, grouped by the state variables that they read.
 
@@ -164,28 +172,29 @@ class PredicateEvaluator:
         self._fields = [layout.fields(parts) for parts in self.reads]
         self._outcome = [0] * (layout.words + 1)
 
-    def evaluate(self, who: int, words: Words) -> Records:
-        """Evaluate the invariant group or goal number `who` on a state, and record the result.
+    def evaluate(self, function: int, words: Words) -> Records:
+        """Evaluate the invariant group or goal number `function` on a state, and record the result.
 
         Returns one dummy outcome if an invariant is broken or the goal is reached, and otherwise
         none. Nothing is evaluated twice on the same values.
         """
-        ids = ids_in_fields(words, self._fields[who])
-        key, goal, found = key_of(ids), who - len(self.laws), NOTHING
+        ids = ids_in_fields(words, self._fields[function])
+        key, goal, found = key_of(ids), function - len(self.laws), NOTHING
+        # The groups of invariants have the first numbers, and the goals follow.
         if goal < 0:
-            for place in self.laws[who]:
-                law = self.judges.laws[place]
+            for index in self.laws[function]:
+                law = self.judges.laws[index]
                 if key not in law.asked:
                     law.kinds += 1
                     if not law.ask(ids):
-                        self.broken.add(place)
+                        self.broken.add(index)
                         found = self._outcome
             return found
-        question = self.judges.goals[goal]
-        if key in question.asked:
-            return self._outcome if key in question.met else NOTHING
-        question.kinds += 1
-        if not question.ask(ids):
+        predicate = self.judges.goals[goal]
+        if key in predicate.asked:
+            return self._outcome if key in predicate.met else NOTHING
+        predicate.kinds += 1
+        if not predicate.ask(ids):
             return NOTHING
         self.judges.mark_reached(goal)
         return self._outcome
@@ -197,6 +206,7 @@ class PredicateEvaluator:
 
 HASH_BITS = 64
 FIRST_BITS = 12
+"""A new hash table has 2**FIRST_BITS slots."""
 MOST_KEYS = 1 << 14
 """The maximum number of cache misses that Python evaluates in one batch."""
 FULL = 0.5
@@ -206,8 +216,11 @@ FULL = 0.5
 class Evaluator(Protocol):
     """The interface through which Python computes the results that the compiled cache lacks."""
 
-    def evaluate(self, who: int, words: Words) -> Records:
-        """Return the outcomes of step `who`; a met guard or goal or broken invariant has one."""
+    def evaluate(self, function: int, words: Words) -> Records:
+        """Return the packed outcomes of the step with this number, in the packed state `words`.
+
+        A guard that holds, a reached goal and a violated invariant each give one dummy outcome.
+        """
 
     def finish_batch(self) -> bool:
         """End a batch of evaluations, and return whether all value ids still fit the bit layout."""
@@ -229,7 +242,7 @@ class ResultCache:
         machine: Kernels,
         layout: BitLayout,
         reads: Sequence[Sequence[int]],
-        answers: Evaluator,
+        evaluator: Evaluator,
     ) -> None:
         self.machine = machine
         self.layout = layout
@@ -237,7 +250,7 @@ class ResultCache:
         self.active = list(range(len(reads)))
         self.most = [0] * len(reads)
         """For each step or predicate, the most outcomes that it has had in any one state."""
-        self.answers = answers
+        self.evaluator = evaluator
         self._count = 0
         self._outcome_count = 0
         self._bits = FIRST_BITS
@@ -251,14 +264,14 @@ class ResultCache:
         words = self.layout.words
         self._keys = Block(MOST_KEYS * (words + 2))
         self._masks = Block(len(self.reads) * words)
-        for who, parts in enumerate(self.reads):
-            self._masks.put(who * words, self.layout.mask(parts))
+        for function, parts in enumerate(self.reads):
+            self._masks.put(function * words, self.layout.mask(parts))
 
     def attach(self, context: Block) -> None:
         """Write this table's addresses and sizes into the argument array of a compiled loop."""
         view, size = context.view, 1 << self._bits
         self._active.put(0, self.active)
-        view[k.ASKERS], view[k.ACTIVE] = len(self.active), self._active.address
+        view[k.ACTIVE_COUNT], view[k.ACTIVE] = len(self.active), self._active.address
         view[k.MASKS], view[k.OUTCOMES] = self._masks.address, self._outcomes.address
         view[k.TABLE], view[k.TABLE_SHIFT] = self._slots.address, HASH_BITS - self._bits
         view[k.TABLE_LAST], view[k.KEYS] = size - 1, self._keys.address
@@ -295,36 +308,38 @@ class ResultCache:
     def evaluate_keys(self, count: int) -> None:
         """Evaluate and cache `count` new keys. Raises LayoutFullError if a value id is too wide."""
         words, stride = self.layout.words, self.layout.words + 2
-        flat, answer = self._keys.view[: count * stride].tolist(), self.answers.evaluate
-        made, entries, start, most = list[int](), [], self._outcome_count, self.most
-        for place in range(0, len(flat), stride):
-            who = flat[place]
-            records = answer(who, flat[place + 2 : place + stride])
-            information = (who + 1) << k.WHO
+        flat, evaluate = self._keys.view[: count * stride].tolist(), self.evaluator.evaluate
+        new_outcomes, entries, start, most = list[int](), [], self._outcome_count, self.most
+        # Each key has the function's number, the address of its reserved slot, and a state.
+        for offset in range(0, len(flat), stride):
+            function = flat[offset]
+            records = evaluate(function, flat[offset + 2 : offset + stride])
+            entry = (function + 1) << k.FUNCTION_SHIFT
             if records:
-                made += records
+                new_outcomes += records
                 outcomes = len(records) // (words + 1)
-                most[who] = max(most[who], outcomes)
-                information |= (outcomes << k.COUNT) | start
+                most[function] = max(most[function], outcomes)
+                entry |= (outcomes << k.COUNT_SHIFT) | start
                 start += outcomes
-            entries.append(information)
-        if not self.answers.finish_batch():
+            entries.append(entry)
+        if not self.evaluator.finish_batch():
             # An id that is too wide may not even fit into a word.
             raise LayoutFullError
-        self._append_outcomes(array("Q", made))
+        self._append_outcomes(array("Q", new_outcomes))
         self._count += count
         if start > k.START_MASK - k.COUNT_MASK or max(most) > k.COUNT_MASK:
             raise ModelError("the steps of the model have more outcomes than the cache can hold")
+        # Fill the reserved slots. A slot's entry comes after the `words` words of its key.
         slots, base = self._slots.view, self._slots.address - words * WORD
-        for slot, information in zip(flat[1::stride], entries, strict=True):
-            slots[(slot - base) // WORD] = information
+        for slot, entry in zip(flat[1::stride], entries, strict=True):
+            slots[(slot - base) // WORD] = entry
 
-    def _append_outcomes(self, made: "array[int]") -> None:
+    def _append_outcomes(self, outcomes: "array[int]") -> None:
         """Append packed outcomes to the cache's array of outcomes, growing it if needed."""
         used = self._outcome_count * (self.layout.words + 1)
-        self._outcomes.ensure_size(used + len(made))
-        self._outcomes.view[used : used + len(made)] = memoryview(made)
-        self._outcome_count += len(made) // (self.layout.words + 1)
+        self._outcomes.ensure_size(used + len(outcomes))
+        self._outcomes.view[used : used + len(outcomes)] = memoryview(outcomes)
+        self._outcome_count += len(outcomes) // (self.layout.words + 1)
 
     def grow(self, context: Block) -> None:
         """Double the size of the table."""
@@ -336,6 +351,7 @@ class ResultCache:
     def _rehash(self, context: Block, old: Block, size: int) -> None:
         """Insert the entries of the table `old`, which has `size` slots, into the current one."""
         view = context.view
+        # The kernel takes its input in two cells that the caller still needs, so restore them.
         rows, last = view[k.ROWS], view[k.LAST]
         self.attach(context)
         view[k.ROWS], view[k.LAST] = old.address, size
@@ -346,12 +362,14 @@ class ResultCache:
         """Convert the table to a new bit layout of states, dropping keys with no result yet."""
         old, size = self.layout, 1 << self._bits
         slots, stride = slot_words(layout.words), slot_words(old.words)
-        moved = Repacking(fields_between(old, layout, beside=1))
+        repacking = Repacking(fields_between(old, layout, extra_words=1))
         copied = Block(slots << self._bits)
-        moved.repack(machine, context, (self._slots.address, stride, size), (copied.address, slots))
+        repacking.repack(
+            machine, context, (self._slots.address, stride, size), (copied.address, slots)
+        )
         outcomes = Block(max(1, self._outcome_count) * 2 * (layout.words + 1))
         source = (self._outcomes.address, old.words + 1, self._outcome_count)
-        moved.repack(machine, context, source, (outcomes.address, layout.words + 1))
+        repacking.repack(machine, context, source, (outcomes.address, layout.words + 1))
         self.machine, self.layout, self._outcomes = machine, layout, outcomes
         self._slots = Block(slots << self._bits)
         self._write_masks()
@@ -377,10 +395,16 @@ The first has the state variables that the steps read, and the second has the st
 def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
     """Divide the steps into groups, each of which needs only one cache look-up.
 
-    `reads` has the state variables that each step reads, and `rows` is a sample of states.
+    `reads` has the state variables that each step reads, and `rows` is a sample of states. A larger
+    group saves look-ups, but has more distinct keys and so more misses. This is greedy
+    agglomerative clustering: it keeps merging the two groups whose union adds the fewest keys in
+    the sample. The choice affects only speed.
     """
+    # Pack each sampled state into one integer, so that a mask extracts a key.
     width = max(map(max, rows), default=0).bit_length()
-    sample = [sum(each << width * at for at, each in enumerate(row)) for row in rows[-SAMPLE:]]
+    sample = [
+        sum(each << width * position for position, each in enumerate(row)) for row in rows[-SAMPLE:]
+    ]
     counts: dict[frozenset[int], int] = {}
 
     def key_count(parts: frozenset[int]) -> int:
@@ -393,6 +417,7 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
     groups = _merge_subsets([(frozenset(parts), (step,)) for step, parts in enumerate(reads)])
     if len(sample) < SAMPLE:
         return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
+    # The cost of merging two groups that share a variable is the number of keys that it adds.
     costs = {
         (left, right): key_count(left[0] | right[0]) - key_count(left[0]) - key_count(right[0])
         for index, left in enumerate(groups)
@@ -439,7 +464,8 @@ class GroupedCache(ResultCache):
 
     def __init__(self, steps: ResultCache, groups: Sequence[Group]) -> None:
         self._steps = steps
-        self._context = Block(k.PLACES)
+        self._context = Block(k.CONTEXT_WORDS)
+        # Build the table that `k.MEMBERS` describes: each group's offset and size, then the steps.
         members = [steps for _, steps in groups]
         self._members = Block(2 * len(groups) + sum(map(len, members)))
         firsts = accumulate(map(len, members), initial=2 * len(groups))
@@ -447,13 +473,16 @@ class GroupedCache(ResultCache):
         spans = [each for first, steps in paired for each in (first, len(steps))]
         self._members.put(0, [*spans, *(step for steps in members for step in steps)])
         self._most = Block(len(groups))
-        super().__init__(steps.machine, steps.layout, [parts for parts, _ in groups], steps.answers)
+        super().__init__(
+            steps.machine, steps.layout, [parts for parts, _ in groups], steps.evaluator
+        )
 
     def evaluate_keys(self, count: int) -> None:
         """Compute the missing entries of single steps, then combine them into group entries."""
         view, guards = self._context.view, len(self._steps.reads) // 2
         view[k.IN], view[k.IN_COUNT], view[k.GUARDS] = self._keys.address, count, guards
         view[k.MEMBERS], view[k.MOST] = self._members.address, self._most.address
+        # The guards come first, so that a step is run only where its guard holds.
         self._evaluate_steps(count, guards)
         self._evaluate_steps(count, 0)
         self._compose_entries(count)
@@ -464,19 +493,20 @@ class GroupedCache(ResultCache):
         """Return an empty table for another grouping of the same steps."""
         return GroupedCache(self._steps, groups)
 
-    def _evaluate_steps(self, count: int, moved: int) -> None:
+    def _evaluate_steps(self, count: int, offset: int) -> None:
         """Evaluate and cache the steps' results that the first `count` new group keys need.
 
-        `moved` is added to each step's number: 0 selects the step's rule, and the number of the
+        `offset` is added to each step's number: 0 selects the step's rule, and the number of the
         first guard selects its guard.
         """
         view, steps = self._context.view, self._steps
-        view[k.NEXT], view[k.MOVED] = 0, moved
+        view[k.NEXT], view[k.FUNCTION_OFFSET] = 0, offset
         while view[k.NEXT] < count:
             steps.attach(self._context)
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = view[k.NEXT], 0, MOST_KEYS
             self.machine.list_step_keys(self._context.address)
             if view[k.NEXT] == view[k.FIRST]:
+                # Not even the keys of one group fitted.
                 steps.grow(self._context)
             steps.evaluate_keys(view[k.KEY_COUNT])
             steps.grow_if_full(self._context)
@@ -485,14 +515,19 @@ class GroupedCache(ResultCache):
         """Build `count` new group entries by joining the cached outcomes of their steps."""
         view, stride = self._context.view, self.layout.words + 1
         self._steps.attach(self._context)
-        view[k.NEXT], view[k.MADE_COUNT] = 0, self._outcome_count
+        view[k.NEXT], view[k.JOINED_COUNT] = 0, self._outcome_count
         while view[k.NEXT] < count:
-            view[k.MADE], view[k.MADE_ROOM] = self._outcomes.address, self._outcomes.words // stride
+            view[k.JOINED], view[k.JOINED_ROOM] = (
+                self._outcomes.address,
+                self._outcomes.words // stride,
+            )
             view[k.FIRST] = view[k.NEXT]
             self.machine.compose_groups(self._context.address)
             if view[k.NEXT] < count:
+                # The kernel ran out of room. Asking for one more word enlarges the array by a
+                # factor.
                 self._outcomes.ensure_size(self._outcomes.words + 1)
-        self._outcome_count = view[k.MADE_COUNT]
+        self._outcome_count = view[k.JOINED_COUNT]
         if max(self._most.view) > k.COUNT_MASK or self._outcome_count > k.START_MASK - k.COUNT_MASK:
             raise ModelError("the steps of the model have more outcomes than the cache can hold")
 

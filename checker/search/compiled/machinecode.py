@@ -57,7 +57,9 @@ class Kernels:
 
 
 _made: dict[int, Kernels] = {}
+"""The kernels that this process has loaded, by the number of words in a state."""
 _said = set[str]()
+"""The warnings that this process has given."""
 
 
 def load_kernels(words: int, warn: Callable[[str], None] | None = None) -> Kernels:
@@ -78,7 +80,7 @@ def slot_words(words: int) -> int:
 def kernels_module(words: int) -> ModuleType:
     """Return a fresh copy of the module `kernels`, set up for states of `words` 64-bit words."""
     module = ModuleType(f"{__package__}.kernels_{words}")
-    exec(compile(KERNELS.read_bytes(), KERNELS, "exec"), module.__dict__)  # noqa: S102 - own text
+    exec(compile(KERNELS.read_bytes(), KERNELS, "exec"), module.__dict__)  # noqa: S102 - our own source
     module.__dict__.update(WORDS=words, SLOT=slot_words(words))
     return module
 
@@ -131,8 +133,8 @@ def code_hash(words: int) -> str:
 
 def read_code(name: str) -> bytes | None:
     """Return the machine code in a cache file, or None if the file is missing or damaged."""
-    check, _, text = (read_file(name) or "").partition("\n")
-    return bytes.fromhex(text) if check == _checksum(text) else None
+    checksum, _, text = (read_file(name) or "").partition("\n")
+    return bytes.fromhex(text) if checksum == _checksum(text) else None
 
 
 def write_code(name: str, code: bytes) -> None:
@@ -141,4 +143,5 @@ def write_code(name: str, code: bytes) -> None:
 
 
 def _checksum(text: str) -> str:
+    """Return the hash with which a cache file begins, so that damage is noticed."""
     return hashlib.sha256(text.encode()).hexdigest()

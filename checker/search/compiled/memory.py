@@ -22,6 +22,7 @@ from typing import TypeVar
 Mapped = TypeVar("Mapped")
 
 WORD, HALF = 8, 4
+"""The sizes of a 64-bit and of a 32-bit integer, in bytes."""
 FULL_WORD = (1 << 64) - 1
 NO_RESERVE = 0x4000 if sys.platform == "linux" else 0
 """The Linux flag MAP_NORESERVE, for which Python's `mmap` module has no constant."""
@@ -95,6 +96,7 @@ class Block:
         self._use_mapping(self._map_memory(words))
 
     def _map_memory(self, words: int) -> mmap.mmap:
+        """Map room for `words` 64-bit words: in the array's file if it has one, or else in RAM."""
         size = bytes_to_map(words)
         if self._file is not None:
             if os.fstat(self._file).st_size < size:
@@ -126,13 +128,16 @@ class Block:
         try:
             self._grow_to(max(words, int(self.words * GROWTH)))
         except MemoryError:
+            # There is no memory for the spare room, but perhaps for what is needed now.
             self._grow_to(words)
 
     def _grow_to(self, words: int) -> None:
+        """Enlarge the array to `words` 64-bit words, and keep its contents."""
         if self._file is not None:
             self._use_mapping(self._map_memory(words))
         elif sys.platform == "linux":
             size = bytes_to_map(words)
+            # A mapping cannot be resized while a view of it exists.
             self.view.release()
             try:
                 # The system moves the pages, and copies nothing.
@@ -203,10 +208,10 @@ def bytes_to_map(words: int) -> int:
     return size if size < HUGE else -(-size // HUGE) * HUGE
 
 
-def map_or_raise(size: int, ask: Callable[[], Mapped]) -> Mapped:
-    """Call `ask` to map memory, and return its result. Raises MemoryError if mapping fails."""
+def map_or_raise(size: int, call: Callable[[], Mapped]) -> Mapped:
+    """Call `call` to map memory, and return its result. Raises MemoryError if mapping fails."""
     try:
-        return ask()
+        return call()
     except (OSError, OverflowError) as error:
         raise MemoryError(f"the system grants no {size >> 20:,} MB{ulimit_hint()}") from error
 
@@ -237,12 +242,13 @@ def resident_bytes() -> int:
     """
     with suppress(OSError), STATM.open(encoding="ascii") as file:
         return int(file.read().split()[1]) * mmap.PAGESIZE
-    words, ask = (ctypes.c_uint64 * RUSAGE_WORDS)(), getattr(_libc(), "proc_pid_rusage", None)
-    if ask is not None and ask(os.getpid(), 0, words) == 0:
+    words, call = (ctypes.c_uint64 * RUSAGE_WORDS)(), getattr(_libc(), "proc_pid_rusage", None)
+    if call is not None and call(os.getpid(), 0, words) == 0:
         return int(words[FOOTPRINT])
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
 
 @cache
 def _libc() -> ctypes.CDLL:
+    """Return the C library that this process has loaded."""
     return ctypes.CDLL(None)

@@ -1,7 +1,16 @@
 """Stores the visited states in two halves (partitions), on the disk if memory is short.
 
 The lowest bit of a state's hash selects its half, so that two threads never write to the same
-table. The code calls a packed state a row.
+table. The code calls a packed state a row. Each half is an array of rows in their order of
+discovery (the log), which is also the search's queue, and a hash index into that array.
+
+If memory is short, both are moved (spilled) to memory-mapped files. Random accesses to a large
+index would then keep all of it in RAM. So states are inserted in several passes, each of which
+touches only one slice of the index. For example, with four passes the first inserts only the states
+whose hash begins with the bits 00.
+
+The compiled loops (`k`, for kernels) get their arguments in an array, the `context`, at indices
+such as `k.FIRST`.
 """
 
 import os
@@ -34,18 +43,19 @@ They are the old word index, old shift, mask, new word index and new shift.
 Field = tuple[int, int, int, int, int]
 
 
-def fields_between(old: BitLayout, new: BitLayout, beside: int = 0) -> list[Field]:
+def fields_between(old: BitLayout, new: BitLayout, extra_words: int = 0) -> list[Field]:
     """Return the bit fields to copy when packed states are converted to a new bit layout.
 
-    Each state may be followed by `beside` more 64-bit words, which are copied unchanged.
+    Each state may be followed by `extra_words` more 64-bit words, which are copied unchanged.
     """
     fields = zip(old.word, old.shift, old.width, strict=True)
     parts = [
         (word, shift, (1 << width) - 1, new.word[part], new.shift[part])
         for part, (word, shift, width) in enumerate(fields)
     ]
-    besides = [(old.words + each, 0, FULL_WORD, new.words + each, 0) for each in range(beside)]
-    return [(0, BITS - 1, 1, 0, BITS - 1), *parts, *besides]
+    extras = [(old.words + each, 0, FULL_WORD, new.words + each, 0) for each in range(extra_words)]
+    # The first field is the top bit of the first word, which is set in every packed state.
+    return [(0, BITS - 1, 1, 0, BITS - 1), *parts, *extras]
 
 
 def fields_from_ids(new: BitLayout) -> list[Field]:
@@ -82,6 +92,7 @@ class Repacking:
 
 WORD_BITS = 64
 FIRST_BITS = 13
+"""A new hash index has 2**FIRST_BITS entries."""
 FIRST_ROWS = 1 << FIRST_BITS
 FULL = 0.7
 """The fraction of its slots that the visited set's hash index may fill before it grows."""
@@ -89,7 +100,8 @@ MOST_BITS = 32
 """The maximum number of bits for a state's position in an entry of the visited set's index."""
 PARTITIONS = 2
 MOST_PORTION_BITS = 10
-UNEVEN = 1.1
+"""An insertion takes at most 2**MOST_PORTION_BITS passes, since each reads all of the input."""
+IMBALANCE = 1.1
 """A safety factor for reserving disk space: one half of the visited set may be the larger."""
 PORTION = 1 << 16
 """While a hash index is rebuilt, memory is released each time this many states are inserted."""
@@ -102,16 +114,16 @@ class Buffers:
     was looking for.
     """
 
-    def __init__(self, words: int, rows: int, askers: int) -> None:
+    def __init__(self, words: int, rows: int, functions: int) -> None:
         self.rows = rows
-        self.context = Block(k.PLACES)
+        self.context = Block(k.CONTEXT_WORDS)
         self._out = [Block(rows * words) for _ in range(PARTITIONS)]
         self._successors = Block(rows * words)
         self._misses = Block(2 * rows)
         self._hits = Block(2 * rows)
-        self._tallies = Block(askers)
+        self._tallies = Block(functions)
         self._entries = Block(2 * k.BLOCK)
-        self._askers = askers
+        self._functions = functions
         view = self.context.view
         view[k.OUT], view[k.OUT + 1] = (block.address for block in self._out)
         view[k.ENTRIES], view[k.TALLIES] = self._entries.address, self._tallies.address
@@ -123,7 +135,7 @@ class Buffers:
         """Empty the buffers and reset the counts, keeping the allocated memory."""
         view = self.context.view
         view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = view[k.MISS_COUNT] = view[k.HIT_COUNT] = 0
-        self._tallies.put(0, [0] * self._askers)
+        self._tallies.put(0, [0] * self._functions)
 
     def successors_for(self, partition: int) -> tuple[int, int]:
         """Return the address and count of the successors buffered for a half of the visited set."""
@@ -137,9 +149,9 @@ class Buffers:
         """
         return self._hits.view[: 2 * self.context.view[k.HIT_COUNT] : 2].tolist()
 
-    def count_of(self, who: int) -> int:
-        """Return how many states broke the invariant, or reached the goal, with number `who`."""
-        return self._tallies.view[who]
+    def count_of(self, function: int) -> int:
+        """Return how many states broke the invariant, or reached the goal, with this number."""
+        return self._tallies.view[function]
 
 
 class Partition:
@@ -149,7 +161,7 @@ class Partition:
         self.words = words
         self.count = 0
         self._portion_bits = 0
-        self._context = Block(k.PLACES)
+        self._context = Block(k.CONTEXT_WORDS)
         self._log = Block(FIRST_ROWS * words)
         self._bits = bits
         self._seen = Block(self.index_bytes // WORD)
@@ -235,6 +247,7 @@ class Partition:
 
     def estimate_bytes(self, rows: int) -> int:
         """Estimate the bytes that this half needs if the whole visited set has `rows` states."""
+        # Each state needs its row, and its share of an index that may just have doubled.
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
     def reserve_disk_space(self, rows: int) -> None:
@@ -242,7 +255,7 @@ class Partition:
 
         Raises OSError if the disk is full.
         """
-        share = int(rows * UNEVEN / PARTITIONS)
+        share = int(rows * IMBALANCE / PARTITIONS)
         self._log.ensure_size(max(1, share * self.words))
         size = 1 << max(FIRST_BITS, int(share / FULL).bit_length())
         self._seen.ensure_size(size * HALF // WORD)
@@ -270,7 +283,7 @@ def repack_into_halves(
     machine: Kernels,
     partitions: list[Partition],
     buffers: Buffers,
-    move: Repacking,
+    repacking: Repacking,
     source: tuple[int, int, int],
 ) -> None:
     """Repack the states at `source` (address, record size, count) and add them to `partitions`."""
@@ -279,29 +292,32 @@ def repack_into_halves(
     copied = Block(min(count, buffers.rows) * words)
     view = buffers.context.view
     for start in range(0, count, buffers.rows):
-        some = min(count - start, buffers.rows)
-        place = address + start * stride * 8
-        move.repack(machine, buffers.context, (place, stride, some), (copied.address, words))
+        batch_size = min(count - start, buffers.rows)
+        batch_address = address + start * stride * 8
+        repacking.repack(
+            machine, buffers.context, (batch_address, stride, batch_size), (copied.address, words)
+        )
         buffers.clear()
-        view[k.ROWS], view[k.FIRST], view[k.LAST] = copied.address, 0, some
+        view[k.ROWS], view[k.FIRST], view[k.LAST] = copied.address, 0, batch_size
         machine.distribute(buffers.context.address)
         for number, partition in enumerate(partitions):
             partition.add_states(machine, buffers.successors_for(number))
     buffers.clear()
 
 
-PLENTY = 2 << 30
+PLENTY_OF_MEMORY = 2 << 30
+"""With more bytes than this, a hash index may be allocated at its expected size at once."""
 MOST_EXPECTED = 10_000_000
 """The visited set is sized in advance for at most this many states: a search may end early."""
-NEARLY = 0.75
+NEARLY_FULL = 0.75
 """Above this fraction of the memory limit, states that are in files are dropped from RAM."""
-AT_HAND = 16
-"""The fraction 1/AT_HAND of the memory limit is kept free for the search's working data."""
+WORKING_SHARE = 16
+"""The fraction 1/WORKING_SHARE of the memory limit is kept free for the search's working data."""
 LEAST_ROOM = 1 << 20
 """The smallest slice of the hash index, in bytes, that one insertion pass may be limited to."""
 
 
-SPARED = 1 / 16
+LEFT_TO_OTHERS = 1 / 16
 """The share of the memory that is left to other processes and to the system."""
 LASTING = Path("/var/tmp")  # noqa: S108 - files there have random names, and are gone at once
 """The folder for temporary files that are too large for memory."""
@@ -334,7 +350,7 @@ class RamBudget:
 
     def presize(self, states: int) -> None:
         """Make future hash indexes start at a size for `states` states, if memory is plentiful."""
-        if self.folder is None and min(self.most, address_space_left()) > PLENTY:
+        if self.folder is None and min(self.most, address_space_left()) > PLENTY_OF_MEMORY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
             self._first_bits = max(FIRST_BITS, bits)
 
@@ -352,7 +368,7 @@ class RamBudget:
                 for partition in partitions:
                     partition.reserve_disk_space(rows)
             except OSError:
-                # In memory they are safe; the next look finds that there is no room.
+                # The disk is full. Stay in memory for now: `make_room_or_stop` reports the problem.
                 self.is_spilled = False
                 return [Partition(words) for _ in range(PARTITIONS)]
         return partitions
@@ -372,7 +388,9 @@ class RamBudget:
             )
             return None if needed <= self.most else StopReason("memory", self._overrun_text(needed))
         if not self.is_spilled:
-            growth = sum(partition.index_bytes for partition in partitions) + self.most // AT_HAND
+            growth = (
+                sum(partition.index_bytes for partition in partitions) + self.most // WORKING_SHARE
+            )
             if resident_bytes() + growth <= self.most:
                 return None
             try:
@@ -380,16 +398,17 @@ class RamBudget:
             except OSError as error:
                 return StopReason("disk", disk_full_text(self.folder, error))
         self.release_if_full(partitions)
-        held = resident_bytes()
+        resident = resident_bytes()
         for partition in partitions:
             # Both partitions are at work at once, and half of the room is for what else they touch.
-            partition.limit_pass_size(max(LEAST_ROOM, (self.most - held) // (2 * PARTITIONS)))
-        if held <= self.most:
+            partition.limit_pass_size(max(LEAST_ROOM, (self.most - resident) // (2 * PARTITIONS)))
+        if resident <= self.most:
             return None
-        taken = f"what cannot be kept in files takes {held >> 20:,} MB"
+        taken = f"what cannot be kept in files takes {resident >> 20:,} MB"
         return StopReason("memory", f"{taken}, and {self.most >> 20:,} MB are allowed")
 
     def _overrun_text(self, needed: int) -> str:
+        """Return the message for a search that needs `needed` bytes, which exceeds its limit."""
         return (
             f"the search needs {needed >> 20:,} MB of memory, and {self.most >> 20:,} MB are there"
             " for it: --memory SIZE keeps what does not fit on the disk"
@@ -397,7 +416,7 @@ class RamBudget:
 
     def release_if_full(self, partitions: Sequence[Partition]) -> None:
         """If memory is nearly full, drop from RAM the visited states that are in files."""
-        if self.is_spilled and resident_bytes() > self.most * NEARLY:
+        if self.is_spilled and resident_bytes() > self.most * NEARLY_FULL:
             for partition in partitions:
                 partition.release_ram()
 
@@ -417,7 +436,7 @@ def memory_budget(
 def memory_allowed(root: Path = Path("/")) -> int:
     """Return how many bytes a search may use: most of what the machine and its cgroups allow."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
+    return int(min([machine, *memory_limits(root)]) * (1 - LEFT_TO_OTHERS))
 
 
 def spill_folder(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
@@ -442,6 +461,7 @@ def is_in_memory(folder: Path, mounts: Path = Path("/proc/self/mountinfo")) -> b
         device = folder.stat().st_dev
         number = f"{os.major(device)}:{os.minor(device)}"
         for line in mounts.read_text("utf-8", "replace").splitlines():
+            # A line's third field is the device, and the type of the file system follows " - ".
             mounted, _, kind = line.partition(" - ")
             if mounted.split()[2] == number:
                 return kind.startswith(IN_MEMORY)
@@ -449,6 +469,7 @@ def is_in_memory(folder: Path, mounts: Path = Path("/proc/self/mountinfo")) -> b
 
 
 def _is_writable(folder: Path) -> bool:
+    """Return whether a temporary file can be created in a folder."""
     with suppress(OSError), TemporaryFile(dir=folder):
         return True
     return False

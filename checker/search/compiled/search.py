@@ -1,9 +1,22 @@
 """Breadth-first search in machine code, over packed states and cached results of the rules.
 
-It continues a search that plain Python began. The visited set has two halves, and work is done in
-rounds. In a round, both halves expand some states of the current depth, Python computes the results
-that are not cached yet, and each half adds its new states. The order does not depend on the number
-of threads, so counts and traces do not either.
+It continues a search that plain Python began. A state is packed into a few 64-bit words, with one
+bit field for each state variable (a *part*). The compiled loops (*kernels*) never run a rule. They
+look up each step's outcomes in a cache, by the bits that the step reads, and list what they miss.
+
+The visited set has two halves (*partitions*), so that two threads never write to the same table. A
+*layer* is the states of one depth, and it is expanded in rounds. In a round:
+
+1. Both halves generate the successors of some of their states, as far as the cache has them.
+2. Python runs the rules for the misses, while each half adds the successors that are new.
+3. Both halves generate and add the successors that the misses had held back.
+
+If step 2 creates a value that does not fit its bit field, all states are repacked in a wider layout
+and the round is repeated. That is harmless, because adding a state twice changes nothing. The order
+does not depend on the number of threads, so counts and traces do not either.
+
+To save memory, a state has no pointer to its parent. A counterexample is rebuilt afterwards, by
+finding the predecessors of the violating states layer by layer (`counterexample_of`).
 """
 
 from array import array
@@ -56,10 +69,10 @@ LARGE = 200_000
 
 The groups are then chosen from a sample of the states.
 """
-YOUNGER = 4
+GROWTH_WINDOW = 4
 """How far back to look when guessing which state variables will need more bits.
 
-A variable counts as growing if it gained values since the search had 1/YOUNGER of its present
+A variable counts as growing if it gained values since the search had 1/GROWTH_WINDOW of its present
 states.
 """
 
@@ -83,7 +96,7 @@ class Compiled:
         self.stopped_by: str | None = None
         self.bounds: list[Bounds] = []
         """For each depth, the index of its first state in each half of the visited set."""
-        self.foreign = len(begun.layers) - 1
+        self.uncached_depth = len(begun.layers) - 1
         """For states below this depth, the steps' outcomes may be missing from the cache.
 
         Plain Python or an earlier process expanded these states, or the cache was rebuilt since.
@@ -93,8 +106,10 @@ class Compiled:
         self._warn = warn
         self._transitions = begun.transitions
         self._pool = ThreadPoolExecutor(1) if workers > 1 else None
-        some = begun.rows[: max(1, len(begun.rows) // YOUNGER)]
-        self._ages = [(len(some), [max(ids) + 1 for ids in zip(*some, strict=True)])]
+        early_states = begun.rows[: max(1, len(begun.rows) // GROWTH_WINDOW)]
+        self._growth_history = [
+            (len(early_states), [max(ids) + 1 for ids in zip(*early_states, strict=True)])
+        ]
         """The history of the search's growth, to guess which state variables need more bits.
 
         Each pair has the number of states at some time, and each variable's number of values then.
@@ -104,10 +119,12 @@ class Compiled:
         groups = group_steps(self.tables.step_reads, ())
         self._is_regrouped = False
         self._rules = RuleEvaluator(begun, self.layout)
-        self.asked = PredicateEvaluator(self.judges, self.layout)
-        each_step = ResultCache(self.machine, self.layout, self._rules.reads, self._rules)
-        self.steps = GroupedCache(each_step, groups)
-        self.questions = ResultCache(self.machine, self.layout, self.asked.reads, self.asked)
+        self.predicates = PredicateEvaluator(self.judges, self.layout)
+        single_steps = ResultCache(self.machine, self.layout, self._rules.reads, self._rules)
+        self.steps = GroupedCache(single_steps, groups)
+        self.predicate_cache = ResultCache(
+            self.machine, self.layout, self.predicates.reads, self.predicates
+        )
         self._room = ROOM
         """How many states, or cache misses, fit into each buffer of a thread."""
         self._keeper: Keeper | None = None
@@ -115,11 +132,12 @@ class Compiled:
         self.is_torn = False
         """Whether repacking the states in a wider layout failed midway, so the data is unusable."""
         self._skipped = Block(2 * len(self.tables.step_reads))
+        # Skipping relies on the step that reached a state, which a renaming would falsify.
         if not begun.is_reduced:
             self._skipped.put(0, skip_masks(self.tables.step_reads, self.tables.step_writes))
         self._allocate(0)
         self._import_states(begun)
-        self._firsts, self._to = self.bounds[-1], self.half_sizes()
+        self._firsts, self._ends = self.bounds[-1], self.half_sizes()
         """The start and end of the states at the current depth that are still to be expanded."""
 
     @property
@@ -135,8 +153,9 @@ class Compiled:
     @property
     def depth(self) -> int:
         """The greatest depth (number of steps from the initial state) that the search reached."""
-        is_open = self.stopped_by is not None or self.half_sizes() == self.bounds[-1]
-        return len(self.bounds) - 1 - is_open
+        # A last layer that is empty, or that a limit has cut short, does not count.
+        is_last_incomplete = self.stopped_by is not None or self.half_sizes() == self.bounds[-1]
+        return len(self.bounds) - 1 - is_last_incomplete
 
     def run(self, *, goes_on: bool = False) -> None:
         """Search layer by layer until an invariant fails, a limit is hit or no state is left.
@@ -146,8 +165,8 @@ class Compiled:
         if goes_on and not self._expand_layer():
             return
         while not self._check_last_layer() and not self.tables.breaches:
-            self._firsts, self._to = self.bounds[-1], self.half_sizes()
-            if self._firsts == self._to or not self._expand_layer():
+            self._firsts, self._ends = self.bounds[-1], self.half_sizes()
+            if self._firsts == self._ends or not self._expand_layer():
                 return
 
     def _allocate(self, rows: int) -> None:
@@ -156,11 +175,12 @@ class Compiled:
         `rows` is the number of states that the visited set is expected to hold at first.
         """
         words = self.layout.words
-        askers = len(self.steps.reads) + len(self.questions.reads)
+        functions = len(self.steps.reads) + len(self.predicate_cache.reads)
         self.partitions = self._budget.new_partitions(words, rows)
-        self.buffers = [Buffers(words, self._room, askers) for _ in range(PARTITIONS)]
-        for each in self.buffers:
-            each.context.view[k.SKIPPED] = self._skipped.address
+        self.buffers = [Buffers(words, self._room, functions) for _ in range(PARTITIONS)]
+        for buffers in self.buffers:
+            buffers.context.view[k.SKIPPED] = self._skipped.address
+        # For each step, the mask of the bits that it does not write.
         self._keeps = Block(words * len(self.tables.step_writes))
         for step, writes in enumerate(self.tables.step_writes):
             kept = [word ^ FULL_WORD for word in self.layout.mask(writes)]
@@ -168,13 +188,14 @@ class Compiled:
 
     def _import_states(self, begun: Search) -> None:
         """Pack the states that the Python search `begun` found, and add them to the visited set."""
-        move, stride = Repacking(fields_from_ids(self.layout)), len(self.tables.names) + 1
+        repacking, stride = Repacking(fields_from_ids(self.layout)), len(self.tables.names) + 1
         ends = [*begun.layers[1:], len(begun.rows)]
         for start, end in zip(begun.layers, ends, strict=True):
             self.bounds.append(self.half_sizes())
+            # The 1 after each state's ids becomes the bit that marks a packed state as present.
             flat = array("q", chain.from_iterable((*row, 1) for row in begun.rows[start:end]))
             source = (flat.buffer_info()[0], stride, end - start)
-            repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
+            repack_into_halves(self.machine, self.partitions, self.buffers[0], repacking, source)
 
     def half_sizes(self) -> Bounds:
         """Return the number of states in each half of the visited set."""
@@ -214,20 +235,21 @@ class Compiled:
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check invariants and goals on these states, and return whether an invariant is broken."""
         self.judges.stop_costly_counts()
-        laws = len(self.asked.laws)
+        laws = len(self.predicates.laws)
         while firsts != ends:
             goals = [laws + goal for goal in self.judges.open_goals()]
-            self.questions.active = [*range(laws), *goals]
-            firsts = self.run_kernel(self.questions, self.machine.check_states, firsts, ends)
+            self.predicate_cache.active = [*range(laws), *goals]
+            firsts = self.run_kernel(self.predicate_cache, self.machine.check_states, firsts, ends)
             for each in self.buffers:
-                self.questions.fill_misses(each.context)
-                self.questions.tally_misses(each.context)
+                self.predicate_cache.fill_misses(each.context)
+                self.predicate_cache.tally_misses(each.context)
             self.judges.add_counts(
                 lambda goal: sum(each.count_of(laws + goal) for each in self.buffers)
             )
-        hit = sorted(self.asked.broken)
-        self.judges.violations = {self.judges.law_places[who]: 0 for who in hit}
-        return bool(hit)
+        broken = sorted(self.predicates.broken)
+        # The values would be the first violating states, which `counterexample_of` finds later.
+        self.judges.violations = {self.judges.law_places[index]: 0 for index in broken}
+        return bool(broken)
 
     def run_kernel(
         self,
@@ -242,8 +264,10 @@ class Compiled:
         The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
         batches begin.
         """
-        stops_in_time = kernel == self._expand
-        most = CHUNK if stops_in_time else min(CHUNK, self._room // (len(lookups.active) + 1))
+        # Only the loop that expands stops by itself when a buffer is full. Any other gets so few
+        # states that even a miss for every look-up fits.
+        stops_when_full = kernel == self._expand
+        most = CHUNK if stops_when_full else min(CHUNK, self._room // (len(lookups.active) + 1))
         self._budget.release_if_full(self.partitions)
         margin = sum(lookups.most)
         if margin > self._room:
@@ -251,10 +275,10 @@ class Compiled:
                 f"{self.tables.model.name}: too many successors of one state ({margin})"
             )
         lasts = tuple(min(first + most, end) for first, end in zip(firsts, ends, strict=True))
-        for number, each in enumerate(self.buffers):
-            view = each.context.view
-            each.clear()
-            lookups.attach(each.context)
+        for number, buffers in enumerate(self.buffers):
+            view = buffers.context.view
+            buffers.clear()
+            lookups.attach(buffers.context)
             view[k.ROWS], view[k.KEEPS] = self.partitions[number].address, self._keeps.address
             view[k.FIRST], view[k.LAST], view[k.NEXT] = firsts[number], lasts[number], lasts[number]
             view[k.OUT_MARGIN] = margin
@@ -263,57 +287,58 @@ class Compiled:
         self._on_both_halves(
             lambda number: kernel(self.buffers[number].context.address), sum(lasts) - sum(firsts)
         )
-        return tuple(each.context.view[k.NEXT] for each in self.buffers)
+        return tuple(buffers.context.view[k.NEXT] for buffers in self.buffers)
 
     def _regroup(self) -> None:
         """Regroup the steps to share more cache look-ups, if the layer is big enough to sample."""
-        first, end, parts = self.bounds[-1][0], self._to[0], range(len(self.tables.names))
+        first, end, parts = self.bounds[-1][0], self._ends[0], range(len(self.tables.names))
         if end - first < SAMPLE:
             return
-        places, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
+        indices, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
         sample = [
-            ids_in_fields(self.partitions[0].state_at(place), fields) for place in places[:SAMPLE]
+            ids_in_fields(self.partitions[0].state_at(index), fields) for index in indices[:SAMPLE]
         ]
         self.steps = self.steps.regrouped(group_steps(self.tables.step_reads, sample))
-        self.foreign, self._is_regrouped = len(self.bounds), True
+        self.uncached_depth, self._is_regrouped = len(self.bounds), True
 
     def _expand_layer(self) -> bool:
         """Generate the successors of the current layer; return False if the search had to stop."""
         if self.states > LARGE and not self._is_regrouped:
             self._regroup()
-        while self._firsts != self._to:
+        while self._firsts != self._ends:
             self.stopped_by = self.limits.passed(self.states) or self._spill_or_stop()
             if self.stopped_by is not None:
                 return self._end_unfinished()
-            self._report_progress(sum(self._to) - sum(self.bounds[-1]))
+            self._report_progress(sum(self._ends) - sum(self.bounds[-1]))
             if self._keeper is not None and self._keeper.is_due():
                 self._write_checkpoint()
-            counted = self.transitions
+            transitions_before = self.transitions
             try:
-                self._run_round(counted)
+                self._run_round(transitions_before)
             except KeyboardInterrupt:
-                self._transitions -= self.transitions - counted
+                # A resumed search repeats this round, so its transitions must not count yet.
+                self._transitions -= self.transitions - transitions_before
                 self._end_unfinished()
                 raise
             except (OSError, MemoryError) as error:
-                self._transitions -= self.transitions - counted
+                self._transitions -= self.transitions - transitions_before
                 self._stop_exhausted(error)
                 return self._end_unfinished()
-        self.bounds.append(self._to)
-        self._ages.append((self.states, [len(values) for values in self.tables.values]))
+        self.bounds.append(self._ends)
+        self._growth_history.append((self.states, [len(values) for values in self.tables.values]))
         return True
 
-    def _run_round(self, counted: int) -> None:
+    def _run_round(self, transitions_before: int) -> None:
         """Expand one batch of states; if new values do not fit, widen the layout for a retry."""
-        nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._to)
+        nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._ends)
         self._lookups += (sum(nexts) - sum(self._firsts)) * len(self.steps.active)
         self._misses += sum(each.context.view[k.MISS_COUNT] for each in self.buffers)
         if self._evaluate_and_store():
             self._finish_round()
             self._firsts = nexts
         else:
-            self._transitions -= self.transitions - counted
-            self._firsts, self._to = self._widen_layout(self._firsts, self._to)
+            self._transitions -= self.transitions - transitions_before
+            self._firsts, self._ends = self._widen_layout(self._firsts, self._ends)
 
     def _end_unfinished(self) -> bool:
         """End an unfinished search: write a checkpoint if enabled, and return False.
@@ -327,7 +352,7 @@ class Compiled:
                 self._give_warning(
                     f"a new checkpoint cannot be written; the last one stays valid: {error}"
                 )
-        self.bounds.append(self._to)
+        self.bounds.append(self._ends)
         return False
 
     def _give_warning(self, what: str) -> None:
@@ -364,24 +389,26 @@ class Compiled:
         The two may run in parallel. Returns whether all new values fit the bit layout of a state.
         If not, this batch of states must be expanded again in a wider layout.
         """
-        fits, waiting = True, list(range(PARTITIONS))
+        fits, halves = True, list(range(PARTITIONS))
         self._make_room()
-        begun = (
-            [self._pool.submit(self._store_new, number) for number in waiting] if self._pool else []
+        tasks = (
+            [self._pool.submit(self._store_new, number) for number in halves] if self._pool else []
         )
         try:
-            for each in self.buffers:
-                self.steps.fill_misses(each.context)
+            for buffers in self.buffers:
+                self.steps.fill_misses(buffers.context)
         except LayoutFullError:
             fits = False
         except BaseException:
-            wait([task for task in begun if not task.cancel()])
+            # The other thread must not go on writing while the error is handled.
+            wait([task for task in tasks if not task.cancel()])
             raise
-        for number in reversed(waiting):
-            if not begun or begun[number].cancel():
+        # Take over each half that the other thread has not begun, starting from the far end.
+        for number in reversed(halves):
+            if not tasks or tasks[number].cancel():
                 self._store_new(number)
             else:
-                begun[number].result()
+                tasks[number].result()
         return fits
 
     def _make_room(self) -> None:
@@ -396,20 +423,21 @@ class Compiled:
 
     def _finish_round(self) -> None:
         """Generate the successors that were skipped at cache misses, and store the new ones."""
-        waiting = [0] * PARTITIONS
-        counts = [each.context.view[k.MISS_COUNT] for each in self.buffers]
-        while waiting != counts:
-            for partition, start, each in zip(self.partitions, waiting, self.buffers, strict=True):
-                view = each.context.view
-                self.steps.attach(each.context)
+        done = [0] * PARTITIONS
+        counts = [buffers.context.view[k.MISS_COUNT] for buffers in self.buffers]
+        # The buffers may not hold all of these successors at once, so this can take several passes.
+        while done != counts:
+            for partition, start, buffers in zip(self.partitions, done, self.buffers, strict=True):
+                view = buffers.context.view
+                self.steps.attach(buffers.context)
                 view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = 0
                 view[k.ROWS], view[k.FIRST] = partition.address, start
                 view[k.OUT_MARGIN] = sum(self.steps.most)
-            size = sum(counts) - sum(waiting)
+            size = sum(counts) - sum(done)
             self._on_both_halves(
                 lambda number: self._expand_misses(self.buffers[number].context.address), size
             )
-            waiting = [each.context.view[k.NEXT] for each in self.buffers]
+            done = [buffers.context.view[k.NEXT] for buffers in self.buffers]
             self._on_both_halves(self._store_new, size)
 
     def _store_new(self, number: int) -> None:
@@ -431,19 +459,25 @@ class Compiled:
             raise
 
     def _repack_states(
-        self, old: BitLayout, partitions: Sequence[Partition], places: Sequence[Bounds]
+        self, old: BitLayout, partitions: Sequence[Partition], positions: Sequence[Bounds]
     ) -> tuple[Bounds, Bounds]:
         """Copy all states from the old visited set to the new one, in the new bit layout.
 
         `places` are the starts of the layers, and then the start and end of the states still to
         expand. Returns the new positions of these last two.
         """
-        move, self.bounds = Repacking(fields_between(old, self.layout)), []
-        for start, end in pairwise([*places, tuple(partition.count for partition in partitions)]):
+        repacking, self.bounds = Repacking(fields_between(old, self.layout)), []
+        # A state's hash changes with the layout, and so may its half. Copying one stretch after
+        # another keeps the layers apart.
+        for start, end in pairwise(
+            [*positions, tuple(partition.count for partition in partitions)]
+        ):
             self.bounds.append(self.half_sizes())
             for partition, first, last in zip(partitions, start, end, strict=True):
                 source = (partition.address + first * old.words * 8, old.words, last - first)
-                repack_into_halves(self.machine, self.partitions, self.buffers[0], move, source)
+                repack_into_halves(
+                    self.machine, self.partitions, self.buffers[0], repacking, source
+                )
         ends, firsts = self.bounds.pop(), self.bounds.pop()
         return firsts, ends
 
@@ -453,16 +487,20 @@ class Compiled:
         if layout.words != self.layout.words:
             self.machine = load_kernels(layout.words, self._warn)
         self.layout = self._rules.layout = layout
-        self.asked.set_layout(layout)
-        for lookups in (self.steps, self.questions):
+        self.predicates.set_layout(layout)
+        for lookups in (self.steps, self.predicate_cache):
             lookups.change_layout(self.machine, layout, self.buffers[0].context)
         self._allocate(self.states)
 
     def _new_layout(self, words: int, states: int) -> BitLayout:
         """Return a bit layout of at least `words` words, with spare bits for growing variables."""
-        while len(self._ages) > 1 and self._ages[1][0] * YOUNGER <= states:
-            del self._ages[0]
-        return layout_for([len(values) for values in self.tables.values], self._ages[0][1], words)
+        while (
+            len(self._growth_history) > 1 and self._growth_history[1][0] * GROWTH_WINDOW <= states
+        ):
+            del self._growth_history[0]
+        return layout_for(
+            [len(values) for values in self.tables.values], self._growth_history[0][1], words
+        )
 
     def close(self) -> None:
         """Shut down the second thread."""
@@ -471,42 +509,48 @@ class Compiled:
 
     def use_checkpoints(self, keeper: Keeper) -> None:
         """Make the search write checkpoints through `keeper` from now on."""
-        self._keeper, self._rules.is_noting = keeper, True
+        self._keeper, self._rules.is_recording = keeper, True
 
     def _write_checkpoint(self) -> None:
+        """Write the search's position, its visited states and its rule calls to the checkpoint."""
         assert self._keeper is not None
-        place = Frontier(
+        frontier = Frontier(
             layout=self.layout,
             bounds=tuple(self.bounds),
             firsts=self._firsts,
-            ends=self._to,
+            ends=self._ends,
             counts=self.half_sizes(),
             transitions=self.transitions,
             answer_sum=self._rules.checksum(),
         )
         self._keeper.write_checkpoint(
-            place,
+            frontier,
             lambda partition, start, end: self.partitions[partition].packed_bytes(start, end),
             self._rules.calls,
         )
 
-    def resume_from(self, place: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
+    def resume_from(self, frontier: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
         """Restore the search from a checkpoint. Return False if the model no longer fits it."""
-        if not self._rules.repeat_calls(calls) or self._rules.checksum() != place.answer_sum:
+        if not self._rules.repeat_calls(calls) or self._rules.checksum() != frontier.answer_sum:
             return False
-        self._change_layout(place.layout)
+        self._change_layout(frontier.layout)
         for partition, data in zip(self.partitions, rows, strict=True):
-            kept = Block(max(1, len(data) // WORD))
-            kept.view[: len(data) // WORD] = memoryview(data).cast("Q")
+            block = Block(max(1, len(data) // WORD))
+            block.view[: len(data) // WORD] = memoryview(data).cast("Q")
             partition.add_states(
-                self.machine, (kept.address, len(data) // (WORD * place.layout.words))
+                self.machine, (block.address, len(data) // (WORD * frontier.layout.words))
             )
-        self.bounds, self._transitions = list(place.bounds), place.transitions
-        self._firsts, self._to = place.firsts, place.ends
-        judged, self.foreign = self.foreign, len(place.bounds)
-        return not any(starmap(self._check_states, pairwise([*self.bounds[judged:], self._to])))
+        self.bounds, self._transitions = list(frontier.bounds), frontier.transitions
+        self._firsts, self._ends = frontier.firsts, frontier.ends
+        # Check the restored layers again, to rebuild the counts of goals. A violation among them
+        # means that the invariants have changed.
+        checked_depth, self.uncached_depth = self.uncached_depth, len(frontier.bounds)
+        return not any(
+            starmap(self._check_states, pairwise([*self.bounds[checked_depth:], self._ends]))
+        )
 
     def _report_progress(self, frontier: int) -> None:
+        """Report the counters, if a report is due. `frontier` is the size of the current layer."""
         self.limits.report_progress(
             lambda seconds: Progress(
                 model=self.tables.model.name,
@@ -536,14 +580,17 @@ def counterexample_of(search: Compiled) -> Trace | None:
     if search.is_torn or (not search.judges.violations and not breaches):
         return None
     layers = list(pairwise([*search.bounds, search.half_sizes()]))
+    # Going backward, mark in each layer the states that lead to a marked state of the next one.
     marked = [_violating_states(search, layers[-1]) if search.judges.violations else NO_HITS]
-    for layer in layers[: search.foreign]:
+    for layer in layers[: search.uncached_depth]:
         _cache_layer(search, layer)
     for number, layer in enumerate(reversed(layers[:-1])):
         hits = _predecessors(search, layer, marked[-1])
-        for breach in breaches if number == 0 else ():
-            for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
-                hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
+        if number == 0:
+            # A step invariant is violated by the last step, which begins in this layer.
+            for breach in breaches:
+                for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
+                    hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
         marked.append(hits)
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
     return first_counterexample(search.tables, PathLayers(rows, breaches))
@@ -563,8 +610,8 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 
 def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
     """Return the states at one depth (`layer`) that break an invariant."""
-    search.questions.active = list(range(len(search.asked.laws)))
-    return _matching_states(search, search.questions, search.machine.check_states, layer)
+    search.predicate_cache.active = list(range(len(search.predicates.laws)))
+    return _matching_states(search, search.predicate_cache, search.machine.check_states, layer)
 
 
 def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
@@ -573,8 +620,8 @@ def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits)
     images = [
         image
         for partition, hits in zip(search.partitions, targets, strict=True)
-        for place in hits
-        for image in search.symmetric_states(partition.state_at(place))
+        for index in hits
+        for image in search.symmetric_states(partition.state_at(index))
     ]
     rows = Block(len(images) * words)
     for number, image in enumerate(images):
@@ -595,12 +642,13 @@ def _states_with_inputs(
 ) -> Hits:
     """Return the states of a layer in which `step` reads exactly the values `read_ids`."""
     words, reads = search.layout.words, search.tables.step_reads[step]
-    both = Block(2 * words)
-    both.put(0, search.layout.mask(reads))
-    both.put(words, search.layout.pack_ids(reads, read_ids))
+    mask_and_key = Block(2 * words)
+    mask_and_key.put(0, search.layout.mask(reads))
+    mask_and_key.put(words, search.layout.pack_ids(reads, read_ids))
 
     def set_masks(_number: int, view: memoryview) -> None:
-        view[k.MASKS], view[k.KEY] = both.address, both.address + words * 8
+        """Tell the kernel which bits to compare, and with what."""
+        view[k.MASKS], view[k.KEY] = mask_and_key.address, mask_and_key.address + words * 8
 
     return _matching_states(search, search.steps, search.machine.find_matches, layer, set_masks)
 
@@ -621,8 +669,8 @@ def _matching_states(
     found: Hits = tuple([] for _ in range(PARTITIONS))
     while firsts != ends:
         firsts = search.run_kernel(lookups, kernel, firsts, ends, prepare)
-        for places, buffers in zip(found, search.buffers, strict=True):
-            places.extend(dict.fromkeys(buffers.matched_indices()))
+        for indices, buffers in zip(found, search.buffers, strict=True):
+            indices.extend(dict.fromkeys(buffers.matched_indices()))
     return found
 
 
@@ -635,7 +683,7 @@ def _unpack_hits(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[R
     """Return the visited states at `hits` (indices for each partition), as tuples of value ids."""
     parts = range(len(search.tables.names))
     return frozenset(
-        search.layout.unpack_ids(parts, partition.state_at(place))
-        for partition, places in zip(search.partitions, hits, strict=True)
-        for place in places
+        search.layout.unpack_ids(parts, partition.state_at(index))
+        for partition, indices in zip(search.partitions, hits, strict=True)
+        for index in indices
     )

@@ -1,6 +1,10 @@
 """Symmetry reduction in machine code: of all symmetric states, only the smallest is stored.
 
-The plain Python search still verifies the symmetries, and computes the renamed values.
+The plain Python search still verifies the symmetries, and computes the renamed values;
+`search.symmetry` explains the method. This module copies those renamings into flat tables, so that
+the compiled code can rename a packed state with one look-up for each state variable.
+
+A *part* is a state variable, and a value's *id* is its number among that variable's values.
 """
 
 from collections.abc import Callable, Sequence
@@ -36,7 +40,7 @@ class CompiledSymmetricSearch(Compiled):
         super()._allocate(rows)
         self._renaming = RenamingTables(self._closed, self.layout)
         self._renaming.add_new_values()
-        self._further = [SecondBuffers(each, self.layout.words) for each in self.buffers]
+        self._second_buffers = [SecondBuffers(each, self.layout.words) for each in self.buffers]
         for each in self.buffers:
             self._renaming.attach(each.context)
 
@@ -87,51 +91,57 @@ class RenamingTables:
     """
 
     def __init__(self, tables: ClosedTables, layout: BitLayout) -> None:
-        self._exchanges, self._layout = tables.other_permutations, layout
+        self._permutations, self._layout = tables.other_permutations, layout
         self._values = tables.values
         self._parts = range(len(tables.names))
         self._sizes = [1 << width for width in layout.width]
-        self._ids = [Block(sum(self._sizes)) for _ in self._exchanges]
+        self._ids = [Block(sum(self._sizes)) for _ in self._permutations]
+        """For each permutation, the tables of all state variables, one after another."""
         self._firsts = [sum(self._sizes[:part]) for part in self._parts]
-        self._entered = [0] * len(self._parts)
+        """For each state variable, the index at which its table begins in a block of `_ids`."""
+        self._covered = [0] * len(self._parts)
         """For each state variable, how many of its values the renaming tables cover so far."""
-        self._stays = [True] * len(self._parts)
+        self._is_fixed = [True] * len(self._parts)
         """For each state variable, whether all permutations have left its values unchanged."""
         self._words = 1 + layout.words + FIELD * len(self._parts)
-        self._all = Block(len(self._exchanges) * self._words)
+        self._packed = Block(len(self._permutations) * self._words)
 
     def attach(self, context: Block) -> None:
         """Write the renaming tables' address and sizes into the arguments of a compiled loop."""
         view = context.view
-        view[k.EXCHANGES], view[k.EXCHANGE_COUNT] = self._all.address, len(self._exchanges)
-        view[k.EXCHANGE_WORDS] = self._words
+        view[k.PERMUTATIONS], view[k.PERMUTATION_COUNT] = (
+            self._packed.address,
+            len(self._permutations),
+        )
+        view[k.PERMUTATION_WORDS] = self._words
 
     def add_new_values(self) -> None:
         """Extend the renaming tables with the values that were created since the last call."""
         counts, shift = [len(values) for values in self._values], self._layout.shift
-        if counts == self._entered:
+        if counts == self._covered:
             return
-        for exchange, ids in zip(self._exchanges, self._ids, strict=True):
-            for part, first in enumerate(self._entered):
-                known, target = exchange.known[part], exchange.parts[part]
-                for own, new in enumerate(known[first:], first):
-                    ids.view[self._firsts[part] + own] = new << shift[target]
-                    self._stays[part] &= (target, new) == (part, own)
-        for number, exchange in enumerate(self._exchanges):
-            self._all.put(number * self._words, self._pack_permutation(exchange, number))
-        self._entered = counts
+        for permutation, ids in zip(self._permutations, self._ids, strict=True):
+            for part, first in enumerate(self._covered):
+                known, target = permutation.known[part], permutation.parts[part]
+                for old_id, new_id in enumerate(known[first:], first):
+                    ids.view[self._firsts[part] + old_id] = new_id << shift[target]
+                    self._is_fixed[part] &= (target, new_id) == (part, old_id)
+        for number, permutation in enumerate(self._permutations):
+            self._packed.put(number * self._words, self._pack_permutation(permutation, number))
+        self._covered = counts
 
-    def _pack_permutation(self, exchange: Permutation, number: int) -> list[int]:
-        """Encode a permutation as the integers that compiled code reads (see `k.EXCHANGES`)."""
-        layout, stays = self._layout, self._stays
+    def _pack_permutation(self, permutation: Permutation, number: int) -> list[int]:
+        """Encode a permutation as the integers that compiled code reads (see `k.PERMUTATIONS`)."""
+        layout, is_fixed = self._layout, self._is_fixed
         fields: list[int] = []
-        for target, source in enumerate(exchange.sources):
-            if not stays[source]:
+        for target, source in enumerate(permutation.sources):
+            # A variable that no permutation changes needs no field: its bits are simply kept.
+            if not is_fixed[source]:
                 address = self._ids[number].address + 8 * self._firsts[source]
                 ((word, shift, kept),) = layout.fields((source,))
                 mask = layout.mask((target,))[layout.word[target]]
                 fields += [word, shift, kept, address]
                 fields += [layout.word[target], mask, layout.shift[target]]
-        keep = layout.mask([part for part in self._parts if stays[part]])
+        keep = layout.mask([part for part in self._parts if is_fixed[part]])
         keep[0] |= PRESENT
         return [len(fields) // FIELD, *keep, *fields]

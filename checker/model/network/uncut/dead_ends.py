@@ -75,9 +75,7 @@ class LivenessSample:
     def _shrunk_violation(
         self, replay: Replay, play: Callable[[Replay], Run], remark: str
     ) -> Trace | None:
-        """Run `replay` with `play`. If that violates an invariant, return a
-        shrunk counterexample.
-        """
+        """Run `replay` with `play`, and return a shrunk counterexample if an invariant fails."""
         name = min(play(replay).broken - self.left_out, default=None)
         if name is None:
             return None

@@ -109,6 +109,7 @@ class GhostClasses:
         """
 
         def is_similar(number: int) -> bool:
+            """Whether this class, or the same one without its faults, is in `ghosts`."""
             faultless = self._class_of(self.values[number]._replace(faults=frozenset()))
             return bool(ghosts & (1 << number | 1 << self._numbers.get(faultless, number)))
 

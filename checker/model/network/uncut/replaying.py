@@ -84,6 +84,7 @@ class Replayer:
         """Return a run that still fails, and from which no single step can be taken out."""
 
         def attempt(happenings: Sequence[Happening]) -> Sequence[Happening] | None:
+            """Replay a shorter run, and return the events that took effect if it still fails."""
             shorter = self.play(happenings)
             return shorter.happenings if still_fails(shorter) else None
 
@@ -105,9 +106,7 @@ class Replayer:
         )
 
     def _move(self, happening: Happening, state: Parts) -> Move | None:
-        """Return the plain model's transition for an event, or None if it has
-        none in this state.
-        """
+        """Return the plain model's transition for an event in this state, or None."""
         link = link_name(*happening[:2]) if isinstance(happening, Arrival) else None
         for step, rule in self._steps.get(link, ()):
             values: list[Any] = [state[name] for name in step.reads]

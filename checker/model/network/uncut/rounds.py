@@ -19,8 +19,8 @@ To keep the choices few, each segment has its own `CoordinatorSlice`, which sees
 messages say about that segment.
 
 It is an assumption, and not proved, that no other run of the coordinator sends more. An edited
-coordinator that remembers something from tick to tick can break it. `random_walk` tests the
-assumption, but only on a sample of runs.
+coordinator can break it by remembering something from tick to tick, or by acting on one segment
+because of another. `random_walk` tests the assumption, but only on a sample of runs.
 
 Events and states are numbered, and `Bits` is a set of such numbers. A node's *inbox* is the set of
 events that it can take.
@@ -185,9 +185,7 @@ class FreeCoordinator:
     ) -> None:
         self.system, self.name, self.rounds, self.check_limits = system, name, rounds, check_limits
         self.ticks = system.scope.free_ticks(name)
-        """The ticks that it can have: one that suspects nobody, and one for
-        each suspected broker.
-        """
+        """Its possible ticks: one that suspects nobody, and one for each suspected broker."""
         self.crashed = crashed(system.scope.nodes[name])
         """Its state after a crash, from which every round begins."""
         self.calls = self.ticked = 0
@@ -534,9 +532,7 @@ class CoordinatorSlice:
                 seen.append(node)
 
     def _receive_reports(self, reports: EventNumbers) -> tuple[Node, Bits]:
-        """Return the role's state after a restart and these reports, and what
-        it has sent so far.
-        """
+        """Return the role's state after a restart and these reports, and what it has sent."""
         if not reports:
             return self._step(self.coordinator.crashed, Restart(self.coordinator.name))
         node, sends = self._state_after_reports(reports[:-1])

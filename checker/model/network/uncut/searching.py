@@ -8,7 +8,8 @@ Over-approximations add runs that cannot happen, so they can raise a false alarm
 
 - The *wide* search merges similar states, and the *loose* search merges more (`phases`).
 
-Some assumptions are checked at each use, by stand-ins that notice a read (`excerpts`):
+Some assumptions are checked at each use, by stand-ins that notice every read except `is` and
+`type()` (`excerpts`):
 
 - In a *slim* search, a segment's invariants read only its own copies and the latest metadata
   (`judging`), and a frontend does not read its cached views after its last produce (`system`).
@@ -179,9 +180,7 @@ class Attempt:
         }
         self.notes: list[str] = []
         self._walks: dict[str, int] = {}
-        """For each free coordinator, the number of random walks in the latest
-        test of its rounds.
-        """
+        """For each free coordinator, how many random walks the latest test of its rounds took."""
         self._is_liveness_untested = False
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
@@ -415,8 +414,10 @@ class Attempt:
         return with_verdict(report)
 
     def _goal_reports(self) -> Iterator[GoalReport]:
-        """Yield each goal, and each bound that the scope has to hit, with
-        whether it was reached.
+        """Yield each goal, and each bound that has to be hit, with whether it was reached.
+
+        Unlike a goal, a hit bound is not confirmed by a real run, so a wide search may overstate
+        it.
         """
         for goal in self.model.goals:
             yield GoalReport(goal.name, goal not in self.unreached)
