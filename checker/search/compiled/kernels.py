@@ -313,7 +313,7 @@ def find_slot_from(
 def emit_successors(context: int, row: int, entry: int, target: int) -> int:
     """Write the successors from a step's cached outcomes at `target`, except redundant ones.
 
-    `entry` comes from the cache entry, and encodes the number and position of the outcomes.
+    `entry` is the cache entry, which encodes the number and position of the outcomes.
     Returns the address after the last successor.
     """
     count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
@@ -452,7 +452,7 @@ def look_up(context: int, first: int, size: int, function: int) -> int:
 
 
 def has_outcomes(entry: int) -> bool:
-    """Return whether the cache entry `entry` has at least one outcome."""
+    """Return whether a cache entry has at least one outcome."""
     return entry & (COUNT_MASK << COUNT_SHIFT) != 0
 
 

@@ -58,8 +58,9 @@ NEVER_BINDING = frozenset(
 QUIET_FAULTS = Restart | DamageCopy | Stop
 """The faults that a loose search leaves out of the history, if the scope allows only one fault.
 
-Each node can then have one of them, which only adds runs. A lost disk is not among them, because
-three new disks at once lead to more versions of the metadata than each does by itself.
+That hides nothing, because no invariant of the search reads the recorded faults, which only disable
+further faults. Each node can then have one fault, which adds runs. A lost disk is not left out,
+because three new disks at once lead to more versions of the metadata than each does by itself.
 """
 
 

@@ -1,8 +1,8 @@
 """Runs the covering search on one scope, with the fastest method that can decide it.
 
-The core of the search (`search.covering`) misses no state. To be fast enough, the first `Attempt`
-adds shortcuts. If one of them fails, the search starts again without it, much as in abstraction
-refinement. The shortcuts are of three kinds.
+The core of the search (`search.covering`) misses no state, provided that the roles and invariants
+are pure functions. To be fast enough, the first `Attempt` adds shortcuts. If one of them fails, the
+search starts again with more precision, as in abstraction refinement. There are three kinds.
 
 Over-approximations add runs that cannot happen, so they can raise a false alarm but hide nothing:
 
