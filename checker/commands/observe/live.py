@@ -45,6 +45,12 @@ def age(text: str) -> float:
 @click.command()
 @click.argument("addresses", nargs=-1, metavar="[HOST:PORT]...")
 @click.option(
+    "--client",
+    metavar="COMMAND",
+    help="Test a broker other than Malachi, through the client program that this command starts."
+    " docs/reference/live-clients.md describes the lines of JSON that the program has to answer.",
+)
+@click.option(
     "--seconds",
     type=seconds,
     help="How long the clients run. The default is 30 seconds, or 10 with --demo. With --faults,"
@@ -151,11 +157,14 @@ def age(text: str) -> float:
 @click.option("--markdown", type=FILE, help="Write a summary for CI.")
 @format_option
 def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
-    """Test a running Malachi cluster for lost, duplicated and reordered records.
+    """Test a running cluster for lost, duplicated and reordered records.
 
     The command creates its own topic, and runs producers, consumers and a consumer group against
     all nodes. At the end it reads the entire topic, and compares what was received with what was
     sent. To try it without a cluster, pass `--demo`. See docs/guides/check-a-cluster.md.
+
+    The cluster runs Malachi, unless you pass `--client` with a small program that produces to and
+    consumes from another broker. See docs/guides/test-a-broker.md.
 
     With `--scenario`, the command tests for one particular bug. The exit code is then 1 if the bug
     appeared, 0 if it did not, and 3 if the test could not decide. In a scenario, the demo cluster

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import re
+import shlex
 import signal
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
@@ -17,7 +18,14 @@ from typing import Any, Generic, NoReturn, TypeVar
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.observe.live import live_page, live_report, live_run
-from malachi_model.checker.observe.live.connections import PASSWORD, Access, Address, describe_error
+from malachi_model.checker.observe.live.client_programs import ClientCommand
+from malachi_model.checker.observe.live.connections import (
+    PASSWORD,
+    Access,
+    Address,
+    Nodes,
+    describe_error,
+)
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.history_recorder import safe_text
@@ -119,9 +127,12 @@ class LiveOptions:
     retention: float | None = None
     scenario: str | None = None
     repairs: tuple[str, ...] = ()
+    client: str | None = None
 
     def check_consistency(self) -> None:
         """Raise CommandError for options that do not go together, or too long a --text."""
+        if self.client is not None:
+            self._check_client_options()
         if self.demo == bool(self.addresses):
             raise CommandError("give either the HOST:PORT of one or more nodes, or --demo")
         of_tls = {
@@ -145,6 +156,35 @@ class LiveOptions:
                 raise CommandError(f"--{name} {why}")
         if len(self.text) > LONGEST_TEXT:
             raise CommandError(f"--text may have at most {LONGEST_TEXT:,} characters")
+
+    def _check_client_options(self) -> None:
+        """Raise CommandError for the options that only a test of Malachi can have."""
+        for name, is_given in {"demo": self.demo, "scenario": self.scenario is not None}.items():
+            if is_given:
+                raise CommandError(f"--{name} is only for Malachi, and not for --client")
+        for name, value in {"user": self.user, "tls": self.tls, "map": self.maps}.items():
+            if value:
+                raise CommandError(
+                    f"--{name} is not for --client: your program makes the connections"
+                )
+        if not self.addresses:
+            raise CommandError("--client needs the HOST:PORT of one or more nodes")
+
+    def client_command(self, settings: LiveSettings) -> ClientCommand | None:
+        """Return how to start the client program, or None without one. Raises CommandError."""
+        if self.client is None:
+            return None
+        try:
+            words = shlex.split(self.client)
+        except ValueError as error:
+            raise CommandError(f"--client is not a command: {str(error).lower()}") from None
+        if not words:
+            raise CommandError("--client is empty: give the command that starts your program")
+        for fault in settings.plan.faults if settings.plan else ():
+            if fault.needs_range:
+                said = f"{self.faults}: [{fault.name}] needs a range, which only Malachi has"
+                raise CommandError(f"{said}: with --client, avoid $RANGE and the name `split`")
+        return ClientCommand(words, self.out / f"{settings.topic}.log")
 
     def demo_name(self) -> str:
         """Return what the report calls the demo cluster, or an empty string without --demo."""
@@ -170,6 +210,8 @@ class LiveOptions:
 
     def node_access(self) -> Access:
         """Return the credentials and connection settings for the nodes. Raises CommandError."""
+        if self.client is not None:  # the program may use the password, so reports must mask it
+            return Access(None, os.environ.get(PASSWORD, ""), timeout=self.timeout)
         if self.user is None and self.cert is None:
             raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
         mapped = {}
@@ -236,6 +278,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
     asked.check_consistency()
     settings = asked.run_settings()
     scenario = None if asked.scenario is None else load_scenario(asked.scenario)
+    command = asked.client_command(settings)
     real = None
     if not asked.demo:
         addresses = list(map(parse_address, asked.addresses))
@@ -248,7 +291,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
     output.make_folder(asked.out)
     with REQUEST:
         if scenario is None:
-            code, problems = _test_with_workload(asked, settings, real)
+            code, problems = _test_with_workload(asked, settings, real, command)
         else:
             code, problems = _test_with_scenario(asked, settings, real, scenario)
     if problems:
@@ -257,7 +300,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
 
 
 def _test_with_workload(
-    asked: LiveOptions, settings: LiveSettings, real: Testbed | None
+    asked: LiveOptions, settings: LiveSettings, real: Testbed | None, command: ClientCommand | None
 ) -> tuple[Exit, list[str]]:
     """Run the random workload, and report; return the exit code and the user's problems."""
     history = asked.out / f"{settings.topic}.jsonl"
@@ -266,6 +309,9 @@ def _test_with_workload(
         """Run the clients against the real cluster, or else against a new demo."""
         async with nullcontext(real) if real else _demo_testbed(asked, settings) as bed:
             with live_run.history_file(history) as file:
+                if command is not None:
+                    nodes = Nodes(bed.addresses, bed.access)
+                    return await live_run.run_with_program(command, nodes, settings, file, watcher)
                 given = bed.addresses, bed.access, bed.settings
                 return await live_run.run_live(*given, file, watcher)
 

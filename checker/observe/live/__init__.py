@@ -1,4 +1,4 @@
-"""`conform live`: tests a running Malachi cluster through its client protocol.
+"""`conform live`: tests a running cluster, through Malachi's client protocol or a client program.
 
 `frames` and `positions` encode the bytes, and `connections` logs in. `g1` and `g3` are the clients
 of the two protocol generations; they write each call into a history (`history_recorder`).
@@ -6,4 +6,8 @@ of the two protocol generations; they write each call into a history (`history_r
 whole run. `live_report` and `live_page` show what the judge of histories found. `demo` serves the
 simulated cluster through the same protocol. `scenarios` plays directed steps in place of the
 workload, to provoke one known bug.
+
+For any other broker, `program_client` takes the place of `g1` and `g3`. It passes each call to the
+user's program (`client_programs`, with two `examples`), and `fault_evidence` checks that the faults
+had an effect.
 """

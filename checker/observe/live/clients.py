@@ -41,6 +41,8 @@ class TopicClient(ABC):
     """Whether a page says how many records it skips because retention has removed them."""
     names_primaries = False
     """Whether a request names the primary of a range."""
+    has_groups = True
+    """Whether the client can read as a member of a consumer group."""
 
     def __init__(self, nodes: Nodes, recorder: HistoryRecorder) -> None:
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic

@@ -107,7 +107,11 @@ class Access:
 
     def redact(self, text: str) -> str:
         """Make a server's or a command's output safe to print: mask the password and shorten it."""
-        return shorten(text.replace(self.password, "***") if self.password else text)
+        return shorten(self.mask(text))
+
+    def mask(self, text: str) -> str:
+        """Return a text with stars in place of the password."""
+        return text.replace(self.password, "***") if self.password else text
 
 
 class Connection:

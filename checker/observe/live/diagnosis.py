@@ -39,6 +39,8 @@ EXPIRY = (
     "only the oldest records are gone, and this client protocol does not report expiry: if the"
     " cluster has retention, give its age limit with --retention SECONDS"
 )
+WIPED = "the broker dropped all records that it had up to some moment"
+OR_EXPIRED = "if its retention did that, give the age limit with --retention SECONDS"
 
 
 class Incident(NamedTuple):
@@ -67,6 +69,8 @@ class Diagnosis:
         self._path = path
         self._hides_expiry = False
         """Whether retention would go unnoticed: no page reports it, and nobody has declared it."""
+        self._has_program = False
+        """Whether a client program made the calls, so that the broker may be any."""
         self._times = array("d", [0])
         """The second of each line."""
         self._faults: list[FaultSpan] = []
@@ -94,6 +98,7 @@ class Diagnosis:
                 self._times.append(line.get("time", 0) / 1000)
                 if "format" in line:
                     self._hides_expiry = line.get("generation") != "G3" and "retention" not in line
+                    self._has_program = line.get("generation") == "program"
                 elif "invoke" in line:
                     under_way[line["invoke"]] = line | {"line": number}
                     if not self._ending and line["client"].startswith((MARKER, AUDITOR)):
@@ -147,6 +152,9 @@ class Diagnosis:
                 f"; the last fault before that is {each.name} {each.node}" for each in before
             )
         if self._looks_like_expiry():
+            # A broker without persistence also loses just its oldest records when it restarts.
+            if self._has_program and self._faults:
+                return f"{WIPED} ({self._faults_during(self.symptoms[GONE])}); {OR_EXPIRED}"
             return EXPIRY
         for symptom, same in self.symptoms.items():
             first = min(each.seconds for each in same)

@@ -61,6 +61,8 @@ class LiveFault:
     every: float = 0
     lasts: float = 0
     """`nodes`, `every` and `lasts` replace those of the plan, unless they are empty or 0."""
+    verify: Action | None = None
+    """Runs after `do`, and fails unless the fault is in effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +144,7 @@ def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: st
 
 def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> LiveFault:
     """Parse one fault's table, with `shared` as its default settings. Raises ValueError."""
-    _check_settings(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
+    _check_settings(table, ("do", "undo", "verify", *SETTINGS), f"in [{name}], ")
     nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
     if not nodes:
         raise ValueError(NO_NODES)
@@ -150,13 +152,15 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
     for each in ("do", "undo") if is_lasting else ("do",):
         if not _is_usable_string(table.get(each)):
             raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
-    do, undo = (
+    if "verify" in table and not _is_usable_string(table["verify"]):
+        raise ValueError(f"in [{name}], `verify` has to be a shell command in a string")
+    do, undo, verify = (
         partial(run_command, str(table[each]), timeout) if each in table else None
-        for each in ("do", "undo")
+        for each in ("do", "undo", "verify")
     )
     assert do is not None, "it was checked"
     needs_range = name == "split" or bool(RANGE.search(table["do"]))
-    return LiveFault(name, do, undo, needs_range, nodes, every, lasts)
+    return LiveFault(name, do, undo, needs_range, nodes, every, lasts, verify)
 
 
 def _is_usable_string(value: object) -> bool:
@@ -269,6 +273,9 @@ class Faults:
         self._client.recorder.write_event(**_history_fields(fault, variables), phase="begin")
         self._client.recorder.flush()  # if this process is killed, the history names the fault
         error = await self._run_action(fault.do, variables, self.now)
+        if fault.verify and not error:
+            error = await self._run_action(fault.verify, variables, f"`verify` of {self.now}")
+            error = error and f"verify: {error}"
         if error:
             self._failed[fault.name] = error
         else:

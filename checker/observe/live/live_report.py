@@ -1,7 +1,7 @@
 """Formats the result of `conform live` as text, JSON, JUnit, Markdown and GitHub annotations."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import wrap
@@ -16,6 +16,7 @@ from malachi_model.checker.observe.histories.anomalies import ADVICE, HistoryVer
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
+from malachi_model.checker.observe.live.fault_evidence import FaultEvidence, find_evidence
 from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
@@ -49,6 +50,8 @@ class LiveResult:
     page: Path
     demo: str = ""
     """A description of the demo cluster; empty if a real cluster was tested."""
+    evidence: Sequence[FaultEvidence] = ()
+    """What shows that each fault happened. Only a run with a client program has to show that."""
 
     @property
     def exit(self) -> Exit:
@@ -59,7 +62,7 @@ class LiveResult:
             return Exit.USAGE
         if self.ran.is_interrupted:
             return Exit.UNFINISHED
-        is_open = self.ran.gaps or self.verdict.exit() is not Exit.OK
+        is_open = self.caveats or self.verdict.exit() is not Exit.OK
         return Exit.UNDETERMINED if is_open else Exit.OK
 
     @property
@@ -80,14 +83,18 @@ class LiveResult:
         faults = [f"{count} {name}" for name, count in sorted(ran.faults.items())]
         if failed := max(0, self.verdict.faults - sum(ran.faults.values())):
             faults.append(f"{failed} whose command did not succeed")
-        said = f"{where}, client protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
+        how = f"client protocol {ran.generation}"
+        if ran.generation == "program":
+            how = f"{ran.broker} through a client program".lstrip()
+        said = f"{where}, {how}, {ran.seconds:.0f} s, seed {ran.seed}"
         return f"{said}; faults: {', '.join(faults) or 'none'}"
 
     @property
     def caveats(self) -> list[str]:
         """The reasons why the run is incomplete, such as an interrupt."""
         interrupted = ["the run was interrupted: the topic was not read to the end"]
-        return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps]
+        unproven = [each.gap for each in self.evidence if each.gap]
+        return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps, *unproven]
 
     @property
     def cause(self) -> str:
@@ -111,6 +118,10 @@ class LiveResult:
             yield f"{lost + others:,} acknowledged and not delivered: {said}"
         if total := sum(losses.values()):
             yield f"{total:,} lost: " + ", ".join(f"{n:,} {each}" for each, n in losses.items())
+        yield from (each.summary for each in self.evidence)
+        yield from self.ran.notes
+        if self.ran.not_tested:
+            yield f"not tested: {'; '.join(self.ran.not_tested)}"
 
     def describe(self, incident: Incident) -> str:
         """Return an anomaly as a sentence, without the name of the run's only topic."""
@@ -129,7 +140,9 @@ def judge_run(ran: RunFacts, history: Path, demo: str = "") -> LiveResult:
     # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
     verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
     diagnosis = Diagnosis(history, verdict.anomalies)
-    return LiveResult(ran, verdict, diagnosis, history, history.with_suffix(".html"), demo)
+    evidence = find_evidence(history, ran.verified) if ran.generation == "program" else []
+    page = history.with_suffix(".html")
+    return LiveResult(ran, verdict, diagnosis, history, page, demo, evidence)
 
 
 def anomaly_lines(result: LiveResult) -> Iterator[str]:
@@ -178,12 +191,26 @@ def json_report(result: LiveResult) -> dict[str, object]:
         "losses": result.diagnosis.losses,
         "undecided": result.caveats,
         "problems": ran.problems,
+        **(_program_fields(result) if ran.generation == "program" else {}),
         "history": str(result.history),
         "page": str(result.page),
         "judged": {
             "schema": "malachi-model/conform-history/1",
             **history_report.json_report(result.verdict),
         },
+    }
+
+
+def _program_fields(result: LiveResult) -> dict[str, object]:
+    """Return the fields that only the JSON report on a run with a client program has."""
+    return {
+        "broker": result.ran.broker or None,
+        "evidence": {
+            each.name: {"confirmed": each.confirmed, "acknowledged_before": each.at_risk}
+            for each in result.evidence
+        },
+        "notes": result.ran.notes,
+        "not_tested": result.ran.not_tested,
     }
 
 
@@ -204,6 +231,7 @@ def junit_report(result: LiveResult) -> str:
             case.result = [Skipped(doubts or "the run was not carried out as asked")]
         elif kind == "position" and not result.verdict.calls.get("committed"):
             case.result = [Skipped("no request of this protocol asks for a position")]
+    cases += [junit_case(name, "live", Skipped("not tested")) for name in result.ran.not_tested]
     properties = ("setting", escape_text(result.setting)), ("topic", result.ran.topic)
     return ci_formats.junit_xml({"malachi-model conform live": cases}, *properties)
 

@@ -1,7 +1,7 @@
 """Performs one run of `conform live` against a cluster.
 
 It logs in, detects the protocol generation, creates a topic, runs the clients, and reads the topic
-to its end.
+to its end. With a client program, that program connects and creates the topic.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from secrets import token_hex
 from typing import Any, BinaryIO, Literal, TypeVar
 
 from malachi_model.checker.observe.live import connections
+from malachi_model.checker.observe.live.client_programs import ClientCommand, ProgramPool
 from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.connections import Access, Address, LiveNode, Nodes
 from malachi_model.checker.observe.live.fault_commands import FaultPlan, Faults
@@ -21,10 +22,13 @@ from malachi_model.checker.observe.live.frames import ApiKey
 from malachi_model.checker.observe.live.g1 import G1
 from malachi_model.checker.observe.live.g3 import G3
 from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
-from malachi_model.checker.observe.live.workload import Workload
+from malachi_model.checker.observe.live.program_client import NOT_TESTED, ProgramClient
+from malachi_model.checker.observe.live.workload import CONSUMERS, PRODUCERS, Workload
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.wording import counted
 
-Generation = Literal["G1", "G2", "G3"]
+Generation = Literal["G1", "G2", "G3", "program"]
+"""The generation of Malachi's client protocol, or `program` if a client program makes the calls."""
 Result = TypeVar("Result")
 BITS = 8
 NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
@@ -81,6 +85,12 @@ class RunFacts:
     """The reasons why the run does not pass even if its history has no anomaly."""
     problems: list[str] = field(default_factory=list)
     """Messages about problems during the run that the user must fix."""
+    broker: str = ""
+    """What the client program calls the broker; empty if it does not say."""
+    verified: list[str] = field(default_factory=list)
+    """The names of the faults that have a `verify` command."""
+    notes: list[str] = field(default_factory=list)
+    not_tested: list[str] = field(default_factory=list)
 
 
 async def detect_generation(node: LiveNode, topic: str) -> Generation:
@@ -168,6 +178,39 @@ async def run_live(
         recorder.end()
     finally:
         nodes.close()
+    return ran
+
+
+async def run_with_program(
+    command: ClientCommand,
+    nodes: Nodes,
+    settings: LiveSettings,
+    history: BinaryIO,
+    watcher: Watcher,
+) -> RunFacts:
+    """Run clients and faults through the user's client program. Raises CommandError."""
+    recorder = HistoryRecorder(history, settings.topic, settings.rate, nodes.access.redact)
+    programs = ProgramPool(command, nodes, PRODUCERS + CONSUMERS)
+    client = ProgramClient(nodes, recorder, programs)
+    ran = RunFacts(settings.topic, "program", [each.name for each in nodes.in_use], settings.seed)
+    try:
+        await unless_interrupted(programs.start(), watcher)
+        ran.broker = await unless_interrupted(client.create_topic(), watcher)
+        header = {"generation": ran.generation, "nodes": ran.nodes, "seed": ran.seed}
+        retention = retention_header(client, settings.retention)
+        recorder.begin(delivery="exactly-once", **retention, **header)
+        await _run_workload(client, settings, watcher, ran)
+        recorder.end()
+    finally:
+        await programs.close()
+    faults = settings.plan.faults if settings.plan else ()
+    ran.verified = [each.name for each in faults if each.verify]
+    ran.not_tested = [*NOT_TESTED, "power loss, unless a fault causes one" if faults else "faults"]
+    if programs.hangs:
+        requests = counted(programs.hangs, "request")
+        ran.notes.append(f"the client program hung in {requests}, and had to be started again")
+    if command.log.exists():
+        ran.notes.append(f"error output of the client program: {command.log}")
     return ran
 
 

@@ -43,10 +43,13 @@ class Workload:
         jobs: list[Callable[[], Awaitable[object]]] = [
             *(partial(self._produce, f"producer {at}") for at in range(1, PRODUCERS + 1)),
             *(partial(self._consume, each) for each in self._consumers),
-            lambda: self._client.consume_in_group(
-                f"member {next(turns)}", self._random.choice(PAGES)
-            ),
         ]
+        if self._client.has_groups:
+            jobs.append(
+                lambda: self._client.consume_in_group(
+                    f"member {next(turns)}", self._random.choice(PAGES)
+                )
+            )
 
         async def repeat(job: Callable[[], Awaitable[object]]) -> None:
             """Run a client's job again and again until the stop, with a pause after each error."""

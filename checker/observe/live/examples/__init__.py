@@ -1,0 +1,1 @@
+"""Client programs for `conform live --client`. Each is one file that needs only Python."""

@@ -1,0 +1,161 @@
+"""The client that tests any broker, by passing the workload's calls to the user's program."""
+
+import asyncio
+from collections.abc import Sequence
+from itertools import count
+
+import orjson
+
+from malachi_model.checker.observe.histories.native import START
+from malachi_model.checker.observe.live import clients
+from malachi_model.checker.observe.live.client_programs import ProgramPool
+from malachi_model.checker.observe.live.clock import monotonic
+from malachi_model.checker.observe.live.connections import (
+    RETRY_SECONDS,
+    CallError,
+    LiveNode,
+    Nodes,
+    RefusedError,
+)
+from malachi_model.checker.observe.live.frames import Fields
+from malachi_model.checker.observe.live.history_recorder import HistoryRecorder, history_records
+from malachi_model.checker.support.exits import CommandError
+
+NOT_TESTED = ("consumer groups", "batches", "splits and merges")
+"""What the test of Malachi covers, but a client program has no request for."""
+
+
+class ProgramClient(clients.TopicClient):
+    """A client whose calls the user's program carries out. It opens no connection itself."""
+
+    reports_expiry = False
+    has_groups = False
+
+    def __init__(self, nodes: Nodes, recorder: HistoryRecorder, programs: ProgramPool) -> None:
+        super().__init__(nodes, recorder)
+        self._programs = programs
+        self._turns = count()
+        self._rests_until: dict[LiveNode, float] = {}
+
+    async def create_topic(self) -> str:
+        """Create the topic, and check that each node serves it. Raises CommandError.
+
+        Return the broker's name as the program gives it, or an empty string.
+        """
+        node, doing = self.nodes.in_use[0], f"create the topic {self.topic}"
+        try:
+            created = await self._request(node, "create")
+            doing = "read the new topic"
+            for node in self.nodes.in_use:
+                await self._wait_for_topic(node)
+        except CallError as error:
+            why = self.nodes.access.redact(str(error))
+            said = f"the client program cannot {doing} at {node.name} ({why})"
+            advice = "check the address, and that the node runs"
+            raise CommandError(self.nodes.trouble or f"{said}: {advice}") from None
+        return self.nodes.access.redact(created.get("broker") or "")
+
+    async def _wait_for_topic(self, node: LiveNode) -> None:
+        """Wait until a node answers a read, which may need an election first. Raises CallError."""
+        deadline = monotonic() + self.nodes.access.timeout
+        while True:
+            try:
+                await self._request(node, "consume", cursor=None, max=1)
+            except CallError:
+                if self.nodes.trouble or monotonic() > deadline:
+                    raise
+                await asyncio.sleep(RETRY_SECONDS)
+            else:
+                return
+
+    def next_node(self) -> LiveNode:
+        """Pick the next node in round-robin order, preferring those that have not just failed."""
+        now, nodes = monotonic(), self.nodes.in_use
+        ready = [each for each in nodes if self._rests_until.get(each, 0) <= now] or nodes
+        return ready[next(self._turns) % len(ready)]
+
+    async def _request(self, node: LiveNode, op: str, **fields: object) -> Fields:
+        """Let the program make a call at a node; return its reply if `ok`. Raises CallError."""
+        request = {"op": op, "node": node.name, "topic": self.topic, **fields}
+        reply = await self._programs.exchange(request)
+        if reply["result"] == "ok":
+            return reply
+        self._rests_until[node] = monotonic() + RETRY_SECONDS
+        error = reply.get("error") or "no reason given"
+        raise RefusedError(error) if reply["result"] == "fail" else CallError(error)
+
+    async def produce(self, name: str, records: Sequence[Fields]) -> None:
+        """Send the records one by one, so that no call can succeed in part."""
+        for record in history_records(records):
+            node = self.next_node()
+            async with self.recorder.record(name, "produce", node, {"records": [record]}, None):
+                await self._request(node, "produce", **record)
+
+    async def fetch(
+        self, name: str, node: LiveNode, most: int, cursor: object, *, is_final: bool
+    ) -> tuple[list[Fields], object]:
+        """Fetch a page, record the call in the history, and return the records and next cursor."""
+        asked: Fields = {"stream": clients.WHOLE, "from": history_cursor(cursor)}
+        if is_final:
+            asked["final"] = True
+        async with self.recorder.record(name, "consume", node, asked, None) as answer:
+            try:
+                page = await self._request(node, "consume", cursor=cursor, max=most)
+            except RefusedError as error:
+                if str(error) != clients.NO_TOPIC:
+                    raise
+                # A topic that does not exist has no records. If that lasts, they are lost.
+                page, answer["error"] = {"records": []}, clients.NO_TOPIC
+            if page.get("cursor") is not None:
+                cursor = page["cursor"]
+            records = [{"key": each["key"], "value": each["value"]} for each in page["records"]]
+            answer.update(records=records, cursor=history_cursor(cursor))
+        return records, cursor
+
+    def new_reader(self, name: str) -> clients.TopicReader:
+        """Return a reader that asks the nodes in turn."""
+        return ProgramReader(self, name, None)
+
+    def new_final_readers(self) -> list[clients.TopicReader]:
+        """Return one reader per node, to read the whole topic when the run ends."""
+        nodes = enumerate(self.nodes.in_use, 1)
+        return [ProgramReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
+
+    async def consume_in_group(self, name: str, most: int) -> None:
+        """Refuse the call, which the workload never makes because `has_groups` is false."""
+        raise NotImplementedError
+
+    async def active_ranges(self) -> list[int]:
+        """Return no ranges, because only Malachi has them."""
+        return []
+
+
+def history_cursor(cursor: object) -> str:
+    """Return the history's name for a program's cursor, which may be any value of JSON.
+
+    The prefix is needed because a history takes `0` for the beginning, whereas a program may mean
+    the position after the record at offset 0.
+    """
+    if cursor is None:
+        return START
+    if isinstance(cursor, str):
+        return f"@{cursor}"
+    return f"@{orjson.dumps(cursor, option=orjson.OPT_SORT_KEYS).decode()}"
+
+
+class ProgramReader(clients.TopicReader):
+    """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
+
+    def __init__(self, client: ProgramClient, name: str, node: LiveNode | None) -> None:
+        super().__init__(name)
+        self._client, self._node = client, node
+        self._cursor: object = None
+
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read the next page, add its values to `got`, and return whether it was empty."""
+        node = self._node or self._client.next_node()
+        records, self._cursor = await self._client.fetch(
+            self.name, node, most, self._cursor, is_final=is_final
+        )
+        self.got.update(each["value"] for each in records)
+        return not records

@@ -1,0 +1,278 @@
+"""`conform live --client`, with programs that behave and programs that do not.
+
+The broker is a folder, so nothing connects to the addresses. The guide tests a real Redis.
+"""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.observe.live import client_programs, examples
+from malachi_model.checker.observe.live.client_programs import parse_reply
+from malachi_model.checker.observe.live.fault_evidence import find_evidence
+from tests.support.live_clusters import history_in, live
+from tests.support.schemas import validator
+
+ROOT = Path(__file__).resolve().parents[3]
+BROKER = ROOT / "tests/data/live-clients/file_broker.py"
+NODES = ("127.0.0.1:1", "127.0.0.1:2")
+TIMES = ("--rate", "200", "--patience", "2")
+KILL = "do = 'touch down'\nundo = 'rm down'"
+
+
+def python(*words):
+    return shlex.join([sys.executable, "-IS", *map(str, words)])
+
+
+@pytest.fixture
+def against(capsys, tmp_path, monkeypatch):
+    """Runs the command against the broker in a folder, and checks that no program is left."""
+    monkeypatch.chdir(tmp_path)
+
+    def run(*more, quirk="", fault="", client=None):
+        if fault:
+            Path("f.toml").write_text(f"nodes = ['n']\nevery = 9\nlasts = 0.6\n[fault]\n{fault}")
+            more = (*more, "--faults", "f.toml")
+        more = (*more, "--seconds", 2 if fault else 1)
+        client = python(BROKER, tmp_path, quirk) if client is None else client
+        ended = live(capsys, tmp_path, *NODES, "--client", client, *TIMES, *more)
+        for each in tmp_path.glob("*.pid"):
+            with pytest.raises(ProcessLookupError):
+                os.getpgid(int(each.stem))
+        return ended
+
+    return run
+
+
+# Verdicts
+
+
+@pytest.mark.slow
+def test_a_correct_broker_passes_and_the_report_says_what_was_covered(against, tmp_path):
+    code, out, err = against("--format", "json", "--junit", "j.xml", fault=KILL)
+
+    report = json.loads(out)
+    assert (code, err) == (0, ""), out
+    validator("conform-live").validate(report)
+    assert (report["generation"], report["broker"]) == ("program", "Files 1.0")
+    assert report["evidence"]["fault"]["acknowledged_before"] > 0
+    assert "consumer groups" in report["not_tested"]
+    assert re.search(r'name="consumer groups"[^>]*>\s*<skipped', Path("j.xml").read_text())
+    assert {each["node"] for each in history_in(tmp_path) if "invoke" in each} == set(NODES)
+    for line in Path("requests").read_text().splitlines():
+        validator("live-client").validate(json.loads(line))
+
+
+@pytest.mark.slow
+def test_a_stored_record_with_an_unknown_result_is_no_anomaly(against):
+    code, out, _ = against(quirk="unknown")
+
+    assert code == 0, out
+    assert re.search(r"produce calls: .* 1 unknown", out)
+    assert re.search(r"not tested: .*; faults\n", out)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("quirk", "anomaly"), [("drops", "lost"), ("repeats", "duplicated"), ("fail", "phantom")]
+)
+def test_one_wrong_record_fails_the_run(against, quirk, anomaly):
+    code, out, _ = against(quirk=quirk)
+
+    assert code == 1
+    assert out.endswith(f"; 1 {anomaly}\n")
+
+
+@pytest.mark.slow
+def test_the_records_of_a_forgotten_topic_are_lost(against):
+    code, out, _ = against(fault="do = 'touch down; sleep 0.5; rm log'\nundo = 'rm down'")
+
+    assert code == 1
+    assert "the topic was forgotten" in out
+
+
+# Evidence of faults
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fault", "expected", "words"),
+    [
+        ("do = 'true'\nundo = 'sleep 4'", 3, "nothing shows that the fault"),
+        ("do = 'touch paused'\nundo = 'sleep 2; rm paused'", 0, "1 of 1 noticed by the clients"),
+        ("do = 'true'\nverify = 'true'", 0, "1 of 1 confirmed by `verify`"),
+        (f"{KILL}\nverify = 'false'", 2, "failed each time (verify: exit code 1)"),
+    ],
+    ids=["idle", "pause", "verified", "refuted"],
+)
+def test_a_run_passes_only_if_its_fault_happened(against, fault, expected, words):
+    code, out, _ = against(fault=fault)
+
+    assert (code, words in out, Path("down").exists()) == (expected, True, False), out
+
+
+def evidence_of(tmp_path, calls):
+    """The evidence for a fault from second 10 to 12, given (op, outcome, began, ended) of calls."""
+    lines = [
+        {"fault": "kill", "node": "n", "phase": phase, "time": time}
+        for phase, time in (("begin", 10_000), ("end", 12_000))
+    ]
+    for number, (op, outcome, began, ended) in enumerate(calls):
+        asked = {"op": op, "node": "a:1", "records": [{}]}
+        lines.append({"invoke": number, **asked, "time": began * 1000})
+        lines.append({outcome: number, "time": ended * 1000})
+    lines.sort(key=lambda line: line["time"])
+    (tmp_path / "h").write_text("".join(json.dumps(each) + "\n" for each in lines))
+    (evidence,) = find_evidence(tmp_path / "h", ())
+    return evidence
+
+
+STORED = ("produce", "ok", 1, 1.01)
+
+
+@pytest.mark.parametrize(
+    ("calls", "is_enough"),
+    [
+        ([STORED, ("produce", "lost", 11, 11.1)], True),
+        ([STORED, ("consume", "fail", 12.5, 12.6)], True),
+        ([STORED, ("consume", "ok", 10.5, 12)], True),
+        ([STORED, ("consume", "ok", 10.5, 11)], False),
+        ([STORED, ("consume", "fail", 14, 14.1)], False),
+        ([STORED, ("consume", "fail", 9, 9.1), ("consume", "fail", 11, 11.1)], False),
+        ([("produce", "ok", 1, 2), ("consume", "ok", 10.5, 12)], False),
+        ([("consume", "ok", 1, 1.01), ("produce", "lost", 11, 11.1)], False),
+    ],
+    ids=["lost", "just after", "stall", "short", "long after", "flaky", "slow", "no record"],
+)
+def test_a_fault_counts_if_it_disturbs_a_healthy_node_with_records(tmp_path, calls, is_enough):
+    assert (evidence_of(tmp_path, calls).gap == "") is is_enough
+
+
+# Programs that misbehave
+
+
+@pytest.mark.slow
+def test_a_program_that_hangs_is_replaced_and_its_call_is_unknown(against):
+    code, out, _ = against("--timeout", "1", quirk="hangs")
+
+    assert code == 0, out
+    assert "the client program hung in " in out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("quirk", "words"),
+    [
+        ("dies", "ended with exit code 1 before it answered `produce` (no more memory)"),
+        ("chats", "answers `produce` with 'reconnecting...': that is not a JSON object"),
+        (NODES[0], "cannot create the topic"),
+        (NODES[1], f"cannot read the new topic at {NODES[1]} (connection refused)"),
+    ],
+)
+def test_a_program_that_cannot_go_on_gets_one_line(against, quirk, words):
+    code, _, err = against("--timeout", "1", quirk=quirk)
+
+    assert (code, err.count("\n")) == (2, 1)
+    assert words in err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("client", "words"),
+    [
+        ("./missing", "cannot be started (./missing: No such file"),
+        ("true", "ended with exit code 0 before it answered `hello`"),
+        ("sleep 600", "does not answer `hello` in 2 s"),
+        ("cat", "`result` has to be"),
+        ("yes", "not a JSON object"),
+        ("sh -c 'echo $MALACHI_PASSWORD'", "with '***'"),
+        (" ", "--client is empty"),
+        ("'open", "--client is not a command"),
+    ],
+)
+def test_a_program_that_does_not_start_gets_one_line(against, monkeypatch, tmp_path, client, words):
+    monkeypatch.setattr(client_programs, "START_SECONDS", 2)
+    monkeypatch.setenv("MALACHI_PASSWORD", "s3cr3t")
+
+    code, out, err = against("--timeout", "1", client=client)
+
+    assert (code, out, err.count("\n"), list(tmp_path.iterdir())) == (2, "", 1, [])
+    assert words in err
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        [],
+        {"id": 6, "result": "ok", "records": []},
+        {"id": 7, "result": "OK", "records": []},
+        {"id": 7, "result": ["ok"]},
+        {"id": 7, "result": "ok"},
+        {"id": 7, "result": "ok", "records": [], "error": "timed out"},
+        {"id": 7, "result": "fail", "error": 5},
+        {"id": 7, "result": "ok", "records": [{"value": "v"}], "cursor": 1},
+        {"id": 7, "result": "ok", "records": [{"key": "k", "value": "v"}]},
+    ],
+    ids=json.dumps,
+)
+def test_a_wrong_reply_is_refused(reply):
+    with pytest.raises(ValueError, match=r"`|JSON"):
+        parse_reply({"id": 7, "op": "consume"}, json.dumps(reply).encode())
+
+
+@pytest.mark.parametrize("option", ["--demo", "--scenario=split-ids", "--user=app", "--tls"])
+def test_the_options_of_malachi_are_refused(against, option):
+    code, _, err = against(option)
+
+    assert (code, option.partition("=")[0] in err, "not for --client" in err) == (2, True, True)
+
+
+def test_a_fault_that_needs_a_range_is_refused(against):
+    code, _, err = against(fault="do = 'echo $RANGE'")
+
+    assert (code, "needs a range" in err) == (2, True)
+
+
+# The manual and the examples
+
+
+def test_the_lines_of_the_manual_are_valid():
+    page = (ROOT / "docs/reference/live-clients.md").read_text("utf-8")
+    lines = re.search(r"```json\n(.*?)```", page, re.DOTALL)[1].splitlines()
+
+    for request, reply in zip(lines[::2], lines[1::2], strict=True):
+        validator("live-client").validate(json.loads(request))
+        validator("live-client").validate(parse_reply(json.loads(request), reply.encode()))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    not shutil.which("nats-server", path=f"{os.environ['PATH']}:/usr/sbin"),
+    reason="nats-server is not installed: apt-get install nats-server",
+)
+def test_the_example_for_nats_passes_on_one_server(capsys, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    program, log = shutil.which("nats-server") or "/usr/sbin/nats-server", tmp_path / "nats.txt"
+    options = ["-a", "127.0.0.1", "-p", str(port), "-js", "-sd", tmp_path / "data", "-l", log]
+    client = python(Path(examples.__file__).with_name("nats_jetstream.py"))
+    with subprocess.Popen([program, *options]) as server:
+        try:
+            while not (log.exists() and "Server is ready" in log.read_text()):
+                assert server.poll() is None
+                time.sleep(0.05)
+            given = f"127.0.0.1:{port}", "--client", client, "--seconds", 1
+            code, out, _ = live(capsys, tmp_path, *given)
+        finally:
+            server.kill()
+
+    assert (code, ", NATS 2." in out) == (0, True), out
