@@ -10,7 +10,8 @@ from malachi_model.checker.model.network.mixes import HEALING, Dice, draw_mix
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import play_script, play_seed
-from malachi_model.checker.model.network.stage import Stage, batch, kind, small_layout
+from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
+from malachi_model.checker.model.network.stage import TOPIC, Stage, batch, kind, small_layout
 from malachi_model.checker.model.network.victims import Victims
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
@@ -167,6 +168,17 @@ def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
     stage.coordinate(lose=kind("Tail", to=stage.brokers()[2]))
     assert stage.truth.is_whole(disk, segment)
     assert not stage.truth.damaged
+
+
+@pytest.mark.slow
+def test_healing_that_keeps_making_progress_may_take_longer_than_its_deadline():
+    stage = Stage(small_layout(healing_patience=1), replace(Roles(), store=healing_one_record))
+    for number in range(BACKLOG_ROUNDS + 10):
+        stage.produce(str(number))
+    stage.roll()
+    stage.do(DamageCopy(stage.brokers()[1], stage.segment().id))
+
+    assert stage.end_faults(Serve(0, (TOPIC,), busy_rounds=0, demands_causes=False))
 
 
 @pytest.fixture(scope="module")

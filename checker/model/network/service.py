@@ -356,11 +356,28 @@ class Service:
         truth = self.truth
         backlog = Backlog(frozenset(self._segments()), self.live, self.network.now, truth.promised)
         grace = truth.settings.grace if truth.terms.has_grace_period else 0
-        for _ in range(grace + BACKLOG_ROUNDS):
+        rounds_left, seen = grace + BACKLOG_ROUNDS, self._partly_healed(backlog)
+        while rounds_left > 0:
             if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
                 return
             play_round()
+            rounds_left -= 1
+            # A design that copies a few records at a time needs longer for a long segment. So the
+            # deadline begins again whenever an incomplete copy has a length that it has not had.
+            if progress := self._partly_healed(backlog) - seen:
+                rounds_left, seen = max(rounds_left, BACKLOG_ROUNDS), seen | progress
         self._demand(BACKLOG_INVARIANTS, backlog)
+
+    def _partly_healed(self, backlog: Backlog) -> set[tuple[Broker, SegmentId, int]]:
+        """Return the end of each copy that has some records of a sealed segment, but not all."""
+        return {
+            (broker, segment.id, copy.span.end)
+            for segment in self.truth.listed()
+            if segment.seal is not None and segment.id in backlog.segments
+            for broker, store in self.truth.stores.items()
+            if (copy := store.copies.get(segment.id)) is not None
+            and segment.start < copy.span.end < segment.seal.end
+        }
 
     def _segments(self) -> dict[SegmentId, Segment]:
         """Return all segments that there have been, in their latest form."""
