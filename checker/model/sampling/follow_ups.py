@@ -67,6 +67,7 @@ FATES_OF_THE_STEP = (3, 5, 2)  # a held message meets the most states that its s
 FATES_OF_OLDER = (2, 1, 1)
 
 SPLIT_FATES = 0.25  # each message of the step gets its own fate, so that replicas come to differ
+SAME_FATE_AT_EVERY_NODE = 0.6
 TROUBLE_FOR_A_RARE_KIND = 0.3
 TROUBLE_FOR_A_COMMON_KIND = 0.06  # if every view were lost, nothing else would happen
 COMMON = 0.04
@@ -83,6 +84,8 @@ AT_AN_UNLISTED_DISK = 0.15
 FALSE_SUSPICION = 0.25
 USUAL_TICKS = (1, 1, 2, 3, 4, 6)
 USUAL_SERIES = (2, 3, 5)
+COUNT_FROM_THE_EDIT = 0.6
+OUTAGES = (10, 16, 30)  # in ticks: long enough for each retry of each source to fail
 LONGEST_JUMP_MS = 1 << 40
 HEALTH_CHECKS = 5
 LIVENESS_PHASE = 0.6  # it takes twice as long as all the rest, and safety does not need it
@@ -102,7 +105,9 @@ class FollowUp:
         """What was drawn, after the steps that the player had taken before."""
         self._step = player.played[-1]
         self._aimed = self._messages_of_the_step()
-        self._fate_of_novel = self._draw_fate(FATES_OF_THE_STEP)
+        self._aimed_fate = self._draw_fate(FATES_OF_THE_STEP)
+        self._aims_at_every_node = dice.chance(SAME_FATE_AT_EVERY_NODE)
+        self._cause = self._operation_of_the_step()
         self._moving: list[MessageId] = []
         self._held: list[MessageId] = []
         self._sent = Counter(message_id.kind for message_id in self.network.sent)
@@ -135,7 +140,9 @@ class FollowUp:
             self._change_a_range: 3,
             self._ask_for_anything: 2.5,
             self._ask_in_series: 0.7,
+            self._ask_again_after_a_change: 3,
             self._tick: 3,
+            self._long_outage: 0.7,
             self._move_a_clock: 0.5,
             self._repeat: 1,
             self._bring_stale_news: 1,
@@ -174,7 +181,7 @@ class FollowUp:
             elif is_split:
                 self._meet(message_id, self._draw_fate(FATES_OF_THE_STEP))
             else:
-                self._meet(message_id, self._fate_of_novel)
+                self._meet(message_id, self._aimed_fate)
 
     def _meet(self, message_id: MessageId, fate: Fate) -> None:
         if fate is Fate.LOST:
@@ -188,12 +195,20 @@ class FollowUp:
         played = self.player.do(action)
         compared = self.player.compared.get(len(self.player.played) - 1)
         for message_id, _ in played.sent:
-            # The node may well send its message again, and that must not undo the first one's fate.
-            is_repeat = compared is not None and message_id in compared.novel
-            if is_repeat and any(_is_same_link(message_id, aimed) for aimed in self._aimed):
-                self._meet(message_id, self._fate_of_novel)
-            else:
-                self._meet(message_id, self._later_fate(message_id))
+            is_aimed = compared is not None and compared.differs and self._is_like_aimed(message_id)
+            self._meet(message_id, self._aimed_fate if is_aimed else self._later_fate(message_id))
+
+    def _is_like_aimed(self, message_id: MessageId) -> bool:
+        """Whether a message of a later edited step shares the fate of the first step's messages.
+
+        The node may well send its message again, and that must not undo the first one's fate. If
+        every node has the same trouble, the edited code is retried until any budget is used up.
+        """
+        return any(
+            aimed.kind == message_id.kind
+            and (self._aims_at_every_node or aimed.sender == message_id.sender)
+            for aimed in self._aimed
+        )
 
     def _later_fate(self, message_id: MessageId) -> Fate:
         dice, nodes, kind = self.dice, self.network.nodes, message_id.kind
@@ -231,7 +246,7 @@ class FollowUp:
 
     def _release(self) -> None:
         """Let the held messages arrive, each with all that it causes, and hold no further ones."""
-        self._fate_of_novel = Fate.DELIVERED
+        self._aimed_fate = Fate.DELIVERED
         for kind, (fate, _) in self._troubles.items():
             if fate is Fate.HELD:
                 self._troubles[kind] = Fate.DELIVERED, None
@@ -307,11 +322,36 @@ class FollowUp:
             commands += [MergeRanges(a, b) for a, b in pairs if are_buddies(blocks[a], blocks[b])]
         self._ask(self.dice.choice(commands) if commands else "topic")
 
+    def _operation_of_the_step(self) -> Operation | None:
+        """Return what the request that the step serves has asked for, or else the latest one."""
+        truth, request = self.player.truth, getattr(self._step.message, "request", None)
+        served = truth.calls.get(truth.origin_of(request)) if request else None
+        call = served or next(reversed([*truth.calls.values()]), None)
+        return None if call is None else call.operation
+
+    def _ask_again_after_a_change(self) -> None:
+        """Change the cluster, and repeat the step's request: what the step has kept is now old."""
+        changes = (
+            self._fault,
+            self._fault,
+            self._write,
+            self._change_a_range,
+            self._ask_for_anything,
+        )
+        self.dice.choice(changes)()
+        self._ask(self._cause or self._any_kind())
+
+    def _count(self, usual: Sequence[int]) -> int:
+        """Draw how often to repeat something."""
+        dice = self.dice
+        from_edit = self.sizes.count(dice) if dice.chance(COUNT_FROM_THE_EDIT) else None
+        return from_edit or dice.choice(usual)
+
     def _ask_in_series(self) -> None:
         """Ask for the same many times, to get past what a node keeps only the last few of."""
         dice = self.dice
         kinds = dice.choice((["produce"], ["produce"], ["produce", "roll"], [self._any_kind()]))
-        for _ in range(self.sizes.count(dice) or dice.choice(USUAL_SERIES)):
+        for _ in range(self._count(USUAL_SERIES)):
             for kind in kinds:
                 self._ask(kind, may_stall=False)
 
@@ -336,8 +376,15 @@ class FollowUp:
         nodes = dice.choice((self._involved(), self._control_plane(), [*self.network.nodes]))
         if dice.chance(FALSE_SUSPICION):
             suspects |= {self.victims.broker()}
-        for _ in range(self.sizes.count(dice) or dice.choice(USUAL_TICKS)):
+        for _ in range(self._count(USUAL_TICKS)):
             self._round(nodes, suspects)
+
+    def _long_outage(self) -> None:
+        """Lose the edited steps' messages for many rounds, in which the senders keep retrying."""
+        self._aimed_fate = Fate.LOST
+        nodes = [*dict.fromkeys((*self._involved(), *self._control_plane()))]
+        for _ in range(self.dice.choice(OUTAGES)):
+            self._round(nodes, self._suspects())
 
     def _move_a_clock(self) -> None:
         """Let time pass, or set the clock of a node forward or back."""
@@ -420,8 +467,3 @@ class FollowUp:
         )
         self.script.append(plan)
         Service(self.player, plan).play()
-
-
-def _is_same_link(one: MessageId, other: MessageId) -> bool:
-    """Whether two messages are of one kind, and go from the same sender to the same receiver."""
-    return (one.sender, one.to, one.kind) == (other.sender, other.to, other.kind)
