@@ -4,10 +4,11 @@ import pytest
 
 from bench.checkouts import ROOT, Checkout
 from bench.guided_runs import measure_in
+from malachi_model.checker.model.defects.target.load_arrangements import busy_healing
 from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk, MessageId
 from malachi_model.checker.model.network.forks import forked
 from malachi_model.checker.model.network.mixes import HEALING, Dice, draw_mix
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.nodes import Roles, roles_in
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.random_runs import play_script, play_seed
 from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
@@ -140,6 +141,14 @@ def test_no_follow_up_harms_the_reference(seed):
     runs = GuidedRuns(versions).play(trial, versions.probed)
 
     assert [run.player.breaches for run in runs] == [[]] * 4
+
+
+@pytest.mark.slow
+def test_a_scripted_run_demands_no_more_than_the_revision_promises():
+    earlier = replace(busy_healing, layout=replace(busy_healing.layout, revision=2))
+
+    assert busy_healing.script_for_harm(Roles())[-1].heals_under_load
+    assert not earlier.play_for_harm(roles_in(2)).broken
 
 
 def healing_one_record(node, event):

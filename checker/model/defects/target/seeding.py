@@ -58,9 +58,11 @@ class Arrangement:
         # The arrangement may expect anything of the roles. Their own errors recur in the script.
         with playing(stage.player, "an arranged run"), suppress(Exception):
             self.arrange(stage)
+        # A stored patch may be one of a revision that has not promised liveness under load.
+        plan = self.plan if stage.truth.terms.is_live_when_idle_or_busy else LIGHT_LOAD
         return [
             replace(line, demands_causes=False) if isinstance(line, Serve) else line
-            for line in (*stage.script, self.plan)
+            for line in (*stage.script, plan)
         ]
 
 
