@@ -18,7 +18,12 @@ from typing import TypeVar
 from malachi_model.checker.model.network.new_settings import with_new_settings_drawn
 from malachi_model.checker.model.network.nodes import Layout, OldTopic
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
-from malachi_model.checker.model.network.service import LEAST_PATIENCE, LEAST_TIMEOUT, Serve
+from malachi_model.checker.model.network.service import (
+    LEAST_GRACE,
+    LEAST_PATIENCE,
+    LEAST_TIMEOUT,
+    Serve,
+)
 from malachi_model.checker.model.network.truth import Truth
 from malachi_model.checker.model.network.workload import FIRST_KINDS, KINDS, Contents, Workload
 from malachi_model.reference.coordinating import RetentionPolicy
@@ -65,7 +70,8 @@ IDLE = 0.5  # it costs almost nothing, but the other runs let requests race with
 HEALING_UNDER_LOAD = 0.05
 CROWD = 0.06  # of the runs with short segments
 FALSE_SUSPICION = 0.01
-FALSE_SUSPICION_WITH_A_SPARE = 0.2  # only then can placement avoid the suspected broker
+FALSE_SUSPICION_WITH_A_SPARE = 0.15  # only then can placement avoid the suspected broker
+FALSE_SUSPICION_WITH_LONG_SEGMENTS = 0.7  # and a spare; short ones would hide a needless seal
 RETIREMENTS = 0.03
 RETIREMENTS_BESIDE_DEAD_BROKERS = 0.7  # few runs have any, and only then can too few be left
 SHORT_SEGMENT = 500
@@ -380,6 +386,8 @@ def with_later_options(plan: Serve, truth: Truth, dead: Collection[Address]) -> 
     is_short = settings.segment_max_bytes <= SHORT_SEGMENT
     has_spare = len(truth.in_service().difference(dead)) > settings.replicas
     suspicion = FALSE_SUSPICION_WITH_A_SPARE if has_spare else FALSE_SUSPICION
+    if has_spare and not is_short and settings.grace >= LEAST_GRACE:
+        suspicion = FALSE_SUSPICION_WITH_LONG_SEGMENTS
     return replace(
         plan,
         begins_idle=dice.chance(IDLE),
