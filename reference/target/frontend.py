@@ -287,7 +287,20 @@ def hear_fence(front: Frontend, fenced: Fenced) -> Stepped:
             wait = Wait(replace(job, closing=heard))
         front, sent = _advance(front, job, wait)
         sends += sent
+        if is_agreed and is_overdue(front.settings, job):
+            front, sent = _advance(front, wait.job, ask(front, wait.job))
+            sends += sent
     return front, sends
+
+
+def is_overdue(settings: Settings, job: Job) -> bool:
+    """[TGT-38] Whether a produce asks for the next segment right behind its `RecordSeal`.
+
+    That saves it a round trip. A producer that is always a little later than the others would
+    otherwise reach the vnode just after each segment has opened, and never be served first.
+    """
+    needs_segment = isinstance(job.operation, Produce) and job.segment is None
+    return needs_segment and job.ticks >= settings.patience
 
 
 def tick(front: Frontend, suspects: frozenset[Broker]) -> Stepped:

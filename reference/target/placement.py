@@ -55,7 +55,7 @@ def merit(
 ) -> Merit:
     """[TGT-23] Rate the last of some brokers as the next replica after the others.
 
-    The `disputed` brokers are those of the `suspects` that only the frontend suspects.
+    The `disputed` brokers are those of the `suspects` that may well be running.
     """
     *earlier, broker = brokers
     domains = _domains(settings, policy, brokers)
@@ -97,13 +97,27 @@ def best_move(
         for broker in ranked:
             if broker in kept or disk_of[broker] == old:
                 continue
-            covered = _domains(settings, policy, [*kept, broker])
-            if policy.min_domains is not None and covered < min(spanned, policy.min_domains):
-                # A hard policy would rather wait for a rack than have two copies in another.
+            if not keeps_domains(settings, policy, segment, old, disk_of[broker]):
                 continue
+            covered = _domains(settings, policy, [*kept, broker])
             if (gain := (old in gone, covered)) > best_gain:
                 best, best_gain = (old, disk_of[broker]), gain
     return best
+
+
+def keeps_domains(
+    settings: Settings, policy: Policy, segment: Segment, old: Disk, new: Disk
+) -> bool:
+    """[TGT-26, TGT-48] Whether a move leaves a segment the domains that a hard policy demands.
+
+    A hard policy would rather wait for a rack than have two copies in another.
+    """
+    if policy.min_domains is None:
+        return True
+    before = [disk.broker for disk in segment.replicas]
+    after = [new.broker if disk == old else disk.broker for disk in segment.replicas]
+    needed = min(_domains(settings, policy, before), policy.min_domains)
+    return _domains(settings, policy, after) >= needed
 
 
 def _domains(settings: Settings, policy: Policy, brokers: Iterable[Broker]) -> int:

@@ -44,6 +44,7 @@ from malachi_model.reference.target.messages import (
     ToVnode,
     View,
 )
+from malachi_model.reference.target.placement import keeps_domains
 from malachi_model.reference.target.ring import owner_of, subject_of
 from malachi_model.reference.target.values import (
     Address,
@@ -56,7 +57,7 @@ from malachi_model.reference.target.values import (
     Topic,
 )
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import NoSuchRange, Ok, Refusal
+from malachi_model.spec.replies import InsufficientDomains, NoSuchRange, Ok, Refusal
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, RangeId, TopicName, VnodeId
 
@@ -76,7 +77,7 @@ class Proposal:
     """The requests that wait for this segment, with their frontends."""
     ticks: int = 0
     disputed: frozenset[Broker] = frozenset()
-    """Those of the suspects that only the frontend suspected."""
+    """Those of the suspects that may still be followers."""
     waited: Map[RequestId, int] = Map()
     """For each waiting request, how many ticks it had waited at its frontend when it came here."""
 
@@ -224,12 +225,12 @@ def _decide(  # noqa: PLR0911 - one case for each message
                 return entry, None
             return entry, View(request, views.brief(sealed, sealed.segment(segment_id)))
         case MoveReplica():
-            if not may_list(vnode, message.new):
+            if not may_list(vnode, message.new) or thins_out(vnode, topic, message):
                 return entry, None
             return replace(entry, topic=topics.move_replica(topic, message)), None
-        case Expire(segment_id, version):
-            if version is not None and version != topic.version:
-                # The topic may have another policy by now. The coordinator will look again.
+        case Expire(segment_id, limits):
+            if limits is not None and limits != vnode.settings.retention_of(topic):
+                # The topic has got another policy since the coordinator's view.
                 return entry, None
             return replace(entry, topic=topics.expire(topic, segment_id)), None
         case Operate():
@@ -259,6 +260,11 @@ def propose(vnode: Vnode, frontend: Address, message: OpenSegment, now: int) -> 
     suspects, disputed = weigh_suspects(vnode, message.suspects)
     settings = vnode.membership.applied_to(vnode.settings)
     opened = topics.open_segment(settings, vnode.disks, topic, key, suspects, now, disputed)
+    if isinstance(opened, InsufficientDomains) and not vnode.avoided:
+        # The suspicions may be false, and a cluster without spare brokers would try these too. If
+        # they do not answer the probes, the vnode avoids them, and then refuses.
+        disputed = suspects
+        opened = topics.open_segment(settings, vnode.disks, topic, key, suspects, now, disputed)
     if isinstance(opened, Refusal):
         return vnode, (Send(frontend, Decided(request, opened)),)
     head = _new_head(topic, opened, key)
@@ -491,6 +497,18 @@ def may_list(vnode: Vnode, disk: Disk) -> bool:
     return vnode.disks.get(disk.broker) == disk and disk.broker not in vnode.membership.retired
 
 
+def thins_out(vnode: Vnode, topic: Topic, move: MoveReplica) -> bool:
+    """[TGT-26] Whether a move would cost a segment a domain that its topic's policy demands now.
+
+    The coordinator may have chosen the move under a policy that the topic has left.
+    """
+    segment = topic.segment(move.segment_id)
+    if segment is None:
+        return False
+    settings = vnode.membership.applied_to(vnode.settings)
+    return not keeps_domains(settings, settings.policy_of(topic), segment, move.old, move.new)
+
+
 # Brokers that join and retire.
 
 
@@ -509,6 +527,8 @@ def change_brokers(
         return vnode, (Send(frontend, Decided(request, latest[1])),) if is_awaited else ()
     settings, before = vnode.settings, vnode.membership
     changed = brokers.apply(settings, before, change)
+    # A frontend that has just started suspects nobody, and so does a vnode.
+    suspects |= brokers.absent(settings, vnode.absences)
     if (
         not isinstance(changed, Refusal)
         and changed.retired != before.retired

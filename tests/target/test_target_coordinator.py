@@ -259,7 +259,7 @@ def test_the_oldest_sealed_segments_over_a_limit_expire(limits, last):
     view = topic(FIRST, SECOND, after(SECOND), commands=[BindTopicPolicy("t", "short")])
     node = informed(view, policies=Map(short=Policy(retention=limits)))
 
-    assert acts(node) == ([] if last is None else [Send("v1", Expire(last, view.version))])
+    assert acts(node) == ([] if last is None else [Send("v1", Expire(last, limits))])
 
 
 def test_a_topic_whose_policy_is_undefined_keeps_its_records():
@@ -267,7 +267,9 @@ def test_a_topic_whose_policy_is_undefined_keeps_its_records():
     default = Policy(retention=RetentionPolicy(max_bytes=0))
     misspelt = topic(FIRST, commands=[BindTopicPolicy("t", "unknown")])
 
-    assert acts(informed(topic(FIRST), default_policy=default)) == [Send("v1", Expire(S0, 1))]
+    assert acts(informed(topic(FIRST), default_policy=default)) == [
+        Send("v1", Expire(S0, default.retention))
+    ]
     assert acts(informed(misspelt, default_policy=default)) == []
 
 

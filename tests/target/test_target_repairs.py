@@ -27,6 +27,14 @@ def play_round(cluster, suspects_of=None):
     deliver_all(cluster)
 
 
+def is_acknowledged(request):
+    try:
+        request.result()
+    except RequestError:
+        return False
+    return True
+
+
 def can_write(cluster):
     cluster.roll("t")
     try:
@@ -106,9 +114,7 @@ def nobody_in_a_crowd_times_out():
                 cluster.deliver(message)
             for place, request in enumerate(pending):
                 if request.is_done:
-                    try:
-                        request.result()
-                    except RequestError:
+                    if not is_acknowledged(request):
                         return False
                     pending[place] = cluster.submit(batch, frontend=frontends[place])
     return True
@@ -134,12 +140,53 @@ def writes_go_on_after_an_attempt_to_retire_a_whole_rack():
     return can_write(cluster)
 
 
-def a_spare_broker_does_not_stop_writes():
+def a_spare_broker_does_not_stop_writes(racks, needed, *stopped):
+    cluster = Cluster(brokers=len(racks), racks=racks, policy=Policy("rack", needed))
+    cluster.create_topic("t")
+    for broker in stopped:
+        cluster.stop(broker)
+    for _ in range(3):
+        play_round(cluster)
+    pending = cluster.submit(Produce("t", (Record(b"k", b"v"),)))
+    deliver_all(cluster)
+    return pending.is_done and is_acknowledged(pending)
+
+
+def a_false_suspicion_beside_a_dead_rack_does_not_stop_writes():
     cluster = Cluster(brokers=4, racks="abca", policy=Policy("rack", 3))
     cluster.create_topic("t")
     cluster.stop("b3")
     for _ in range(3):
+        play_round(cluster, {"c1": ["b2"]})
+    return can_write(cluster)
+
+
+def a_late_move_keeps_the_racks_of_a_new_policy():
+    policies = {"hard": Policy("rack", 3)}
+    cluster = Cluster(brokers=4, racks="aabc", policy=Policy("rack"), policies=policies, grace=0)
+    cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    cluster.roll("t")
+    for _ in range(2):
+        play_round(cluster, {"c1": ["b4"]})  # the second round copies the segment to the spare
+    play_round(cluster, {"c1": ["b4"]})
+    cluster.bind_policy("t", "hard")
+    play_round(cluster, {"c1": ["b4"]})  # c1 asks for the move, by its view of the old policy
+    return "b4" in [disk.broker for disk in cluster.segments("t")[0].replicas]
+
+
+def a_restarted_frontend_cannot_retire_beside_dead_brokers():
+    cluster = Cluster(brokers=5, frontends=1)
+    cluster.create_topic("t")
+    cluster.stop("b4")
+    cluster.stop("b5")
+    for _ in range(2):
         play_round(cluster)
+    cluster.stop("f1")
+    cluster.start("f1")
+    for broker in ("b1", "b2"):
+        with suppress(RequestError):
+            cluster.retire_broker(broker)
     return can_write(cluster)
 
 
@@ -153,9 +200,9 @@ def comes_to_rest_although_one_node_suspects_a_rack(node):
     return len(cluster.segments("t")) <= 3
 
 
-IGNORES_THE_VERSION = ("vnode", "version is not None and version != topic.version", "False")
+IGNORES_THE_LIMITS = ("vnode", "limits != vnode.settings.retention_of(topic)", "False")
 FIXES = {
-    "expiry": (records_survive_a_paused_coordinator, IGNORES_THE_VERSION),
+    "expiry": (records_survive_a_paused_coordinator, IGNORES_THE_LIMITS),
     "healing": (
         a_lost_transfer_is_repeated_in_a_busy_cluster,
         ("pacing", "other.age >= transfer.age", "True"),
@@ -170,8 +217,20 @@ FIXES = {
         ("brokers", "if policy.min_domains is not None:", "if False:"),
     ),
     "spare": (
-        a_spare_broker_does_not_stop_writes,
+        lambda: a_spare_broker_does_not_stop_writes("aaabc", 2, "b4", "b5"),
         ("placement", "Merit(keeps_policy,", "Merit(True,"),
+    ),
+    "spare-and-false-suspicion": (
+        a_false_suspicion_beside_a_dead_rack_does_not_stop_writes,
+        ("vnode", "and not vnode.avoided:", "and False:"),
+    ),
+    "late-move": (
+        a_late_move_keeps_the_racks_of_a_new_policy,
+        ("vnode", " or thins_out(vnode, topic, message):", ":"),
+    ),
+    "restarted-frontend": (
+        a_restarted_frontend_cannot_retire_beside_dead_brokers,
+        ("vnode", "suspects |= brokers.absent(settings, vnode.absences)", "pass"),
     ),
     "frontend-disagrees": (
         lambda: comes_to_rest_although_one_node_suspects_a_rack("f1"),
@@ -195,8 +254,28 @@ def test_each_story_ends_well_only_with_its_fix(name):
         assert not ends_well()
 
 
+def test_a_fourth_broker_does_not_stop_writes_while_the_only_one_of_a_rack_restarts():
+    """[TGT-23]"""
+    assert a_spare_broker_does_not_stop_writes("abc", 3, "b3")
+    assert a_spare_broker_does_not_stop_writes("abca", 3, "b3")
+
+
+def test_commands_that_keep_the_limits_do_not_hold_retention_up():
+    """[TGT-27]"""
+    keeps_nothing = Policy(retention=RetentionPolicy(max_bytes=0))
+    cluster = Cluster(policies={"short": keeps_nothing})
+    cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    cluster.roll("t")
+    for _ in range(3):
+        cluster.bind_policy("t", "short")
+        play_round(cluster)
+
+    assert cluster.segments("t") == []
+
+
 def test_the_invariant_pairs_each_policy_with_the_clock_of_its_time():
     """[TGT-50]"""
     assert records_survive_a_paused_coordinator(check_invariants=True)
-    with edited(*IGNORES_THE_VERSION), pytest.raises(AssertionError, match="never exceeded"):
+    with edited(*IGNORES_THE_LIMITS), pytest.raises(AssertionError, match="never exceeded"):
         records_survive_a_paused_coordinator(check_invariants=True)

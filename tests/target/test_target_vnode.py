@@ -198,12 +198,12 @@ def test_a_broker_that_only_the_frontend_suspects_may_add_a_domain_as_a_follower
     assert placed(0, racks="baaa", policy=Policy("rack"), grace=0) == [1, 2, 3]
 
 
-def test_a_hard_policy_takes_a_suspected_broker_only_beside_a_majority_that_is_not():
+def test_a_hard_policy_takes_suspected_brokers_rather_than_refuse():
     """[TGT-23]"""
     hard = Policy("rack", 3)
 
     assert placed(2, absent=[2], racks="abca", policy=hard) == [0, 1, 2]
-    assert placed(1, 2, absent=[1, 2], racks="abca", policy=hard) == InsufficientDomains(2, 3)
+    assert placed(1, 2, absent=[1, 2], racks="abca", policy=hard) == [0, 1, 2]
 
 
 def test_a_hard_policy_refuses_a_set_in_too_few_domains():

@@ -437,22 +437,20 @@ class Coordinator {
 
   tendTopic(view, tick) {
     const review = new Review(this, tick, view);
-    const { topic } = view;
-    return topic.logs.flatMap(([id, log]) =>
-      this.tendLog(topic, log, lookUp(topic.metadata.ranges, id), review),
-    );
+    const { logs, metadata } = view.topic;
+    return logs.flatMap(([id, log]) => this.tendLog(log, lookUp(metadata.ranges, id), review));
   }
 
   /** [TGT-46] Close, expire and heal. Returns the tails that healing wants. */
-  tendLog(topic, { segments }, range, review) {
+  tendLog({ segments }, range, review) {
     const head = segments.find(({ seal }) => seal === null);
     if (head && review.isDue(head, range)) this.close(head);
     const sealed = segments.filter(({ seal }) => seal !== null);
     const count = review.countExpired(sealed, range);
     if (count > 0) {
-      // The vnode refuses if the topic may have another policy by now. A deleted range needs none.
-      const version = range ? topic.version : null;
-      this.sendToOwner({ type: "Expire", segment_id: sealed[count - 1].id, version });
+      // The vnode refuses if the topic has other limits by now. A deleted range needs none.
+      const limits = range ? review.policy.retention : null;
+      this.sendToOwner({ type: "Expire", segment_id: sealed[count - 1].id, limits });
     }
     return sealed.slice(count).flatMap((segment) => this.heal(segment, review.wantedMove(segment)));
   }

@@ -102,7 +102,7 @@ class Reports:
                 if not any(_does_for(due, send) for due in self._orders()):
                     yield Flaw(
                         "TGT-50",
-                        "is not due by the limits and the version of the topic",
+                        "is not due, or names other limits than the topic has",
                     )
             case m.Remove(_, moves) if moves is not None:
                 if send not in self._orders():
@@ -288,7 +288,7 @@ def _does_for(send: m.Send, due: m.Send) -> bool:
     match send.message, due.message:
         case m.RecordSeal(_, sealed), m.RecordSeal(_, head):
             return sealed == head  # Any end will do for which it has the evidence.
-        case m.Expire(last, version), m.Expire(wanted, needed) if needed in (None, version):
+        case m.Expire(last, limits), m.Expire(wanted, needed) if limits == needed:
             return last.range_id == wanted.range_id and last.seq >= wanted.seq
         case m.Remove(last, None), m.Remove(wanted, None) if send.to == due.to:
             return last.range_id == wanted.range_id and last.seq >= wanted.seq

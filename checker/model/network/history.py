@@ -30,7 +30,7 @@ from malachi_model.reference.target.values import (
     Span,
     Topic,
 )
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, TopicName
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
 
 STATUSES = (Status.OPEN, Status.FENCED, Status.DAMAGED, Status.REMOVED)
 OPEN, FENCED, DAMAGED, REMOVED = range(len(STATUSES))
@@ -162,8 +162,12 @@ class History(ABC):
         """Return how far the segments of a range have come."""
 
     @abstractmethod
-    def version_of(self, name: TopicName) -> int:
-        """Return the version that a topic has now. Each command raises it, also a new policy."""
+    def over_limits(self, range_id: RangeId, limits: RetentionPolicy) -> int:
+        """Return the number below which a range's segments have been seen to exceed some limits.
+
+        A segment that exceeds a limit does so for good. That alone is no request to remove it,
+        because its topic may have other limits.
+        """
 
     @abstractmethod
     def segment(self, segment_id: SegmentId) -> SegmentHistory:
@@ -245,27 +249,32 @@ def is_among(disk: Disk, disks: Iterable[Disk]) -> Formula:
     return any_of(*(same_disk(disk, each) for each in disks))
 
 
-def removal_requests(
-    history: History, settings: Settings, view: Topic, range_id: RangeId, now: int
-) -> Iterator[tuple[SegmentId, Formula]]:
-    """Yield each sealed segment of a view, and whether a request covers it and all earlier ones.
-
-    One covers a segment if its topic is deleted. One also does if, by a coordinator's clock, the
-    segment is over a limit of the policy that its topic has at this very moment.
-
-    This reads only fields. `prove/target/requests.py` shows that they say what clients requested.
-    """
-    listed = view.metadata.topics.get(view.name)
+def limits_of(settings: Settings, topic: Topic) -> RetentionPolicy:
+    """Return the limits of a topic's retention, without asking the code under test."""
+    listed = topic.metadata.topics.get(topic.name)
     policy: Policy | None = settings.default_policy
     if listed is not None and listed.policy is not None:
         policy = settings.policies.get(listed.policy)
-    limits = _NO_LIMITS if policy is None else policy.retention
+    return _NO_LIMITS if policy is None else policy.retention
+
+
+def needs_policy(terms: Terms, view: Topic, range_id: RangeId) -> bool:
+    """Whether a range's segments that are due may go only while the topic has the view's limits."""
+    return terms.expires_by_policy_of_the_moment and range_id in view.metadata.ranges
+
+
+def segments_due(
+    settings: Settings, view: Topic, range_id: RangeId, now: int
+) -> Iterator[tuple[SegmentId, Formula]]:
+    """Yield each sealed segment of a view, and whether it and all earlier ones are due to go.
+
+    One is due if its topic is deleted, or if it is over the view's limits by a coordinator's clock.
+    This reads only fields. `prove/target/requests.py` shows that they say what clients requested.
+    """
+    limits = limits_of(settings, view)
     log = view.logs[range_id]
     sealed = [(it.id, it.seal) for it in log.segments if it.seal is not None]
-    is_covered = equal(log.omitted, 0)
-    if range_id in view.metadata.ranges and history.terms.expires_by_policy_of_the_moment:
-        # After any later command, the view may show a policy that the topic has left.
-        is_covered = all_of(is_covered, ascending(history.version_of(view.name), view.version))
+    is_due = equal(log.omitted, 0)
     for place, (segment_id, seal) in enumerate(sealed):
         kept_bytes = sum(later.size for _, later in sealed[place:])
         is_over = range_id not in view.metadata.ranges or any_of(
@@ -273,5 +282,5 @@ def removal_requests(
             and ascending(seal.sealed_at + limits.max_age_ms, now - 1),
             limits.max_bytes is not None and ascending(limits.max_bytes, kept_bytes - 1),
         )
-        is_covered = all_of(is_covered, is_over)
-        yield segment_id, is_covered
+        is_due = all_of(is_due, is_over)
+        yield segment_id, is_due

@@ -100,8 +100,8 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
 
 
 def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> str | None:
-    """[TGT-23] Every segment has the configured number of replicas, and they span as many failure
-    domains as a hard placement policy requires.
+    """[TGT-23] Every segment has the configured number of replicas. It opens in as many failure
+    domains as a hard policy of its topic requires, and no move takes such a domain away.
     """
     settings = truth.settings
     for was, segment in change.segments:
@@ -123,8 +123,10 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
 
 
 def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
-    """Whether a move breaks each policy that its coordinator can have seen."""
-    for listing in truth.history(segment.id.range_id.topic):
+    """Whether a move breaks the policy that its topic has."""
+    history = truth.history(segment.id.range_id.topic)
+    # An earlier revision may follow any policy that its coordinator can have seen.
+    for listing in history[-2:] if truth.terms.moves_by_policy_of_the_moment else history:
         if listing.topic.segment(segment.id) == was:
             policy = truth.policy_of(listing.topic)
             before, after = (

@@ -11,11 +11,14 @@ from malachi_model.checker.model.network.history import (
     History,
     RangeHistory,
     SegmentHistory,
-    removal_requests,
+    limits_of,
+    needs_policy,
+    segments_due,
 )
 from malachi_model.checker.model.network.revisions import FIRST
 from malachi_model.checker.model.network.transport import Network, Played
 from malachi_model.checker.model.network.truth import Truth
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.target.coordinator import Coordinator
@@ -33,7 +36,7 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence, TopicName
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence
 
 
 def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | None:
@@ -59,6 +62,7 @@ class RunHistory(History):
         self.latest: dict[SegmentId, Segment] = {}
         """Each segment as it was listed first, and last."""
         self.covered: dict[RangeId, int] = {}
+        self.exceeded: dict[tuple[RangeId, RetentionPolicy], int] = {}
 
     def observe(self, played: Played) -> None:
         """Take note of a step that the truth already has."""
@@ -80,9 +84,15 @@ class RunHistory(History):
         for view in coordinator.views.values():
             settings = self._settings_for(view)
             for range_id in view.logs:
-                for segment_id, is_due in removal_requests(self, settings, view, range_id, now):
-                    if is_due and segment_id.seq >= self.covered.get(range_id, 0):
-                        self.covered[range_id] = segment_id.seq + 1
+                due = [it for it, is_due in segments_due(settings, view, range_id, now) if is_due]
+                if not due:
+                    continue
+                count = due[-1].seq + 1
+                if needs_policy(self.terms, view, range_id):
+                    key = (range_id, limits_of(settings, view))
+                    self.exceeded[key] = max(count, self.exceeded.get(key, 0))
+                else:
+                    self.covered[range_id] = max(count, self.covered.get(range_id, 0))
 
     def _settings_for(self, view: Topic) -> Settings:
         """Return the settings. In revision 1, a policy that is not defined meant the default."""
@@ -98,9 +108,9 @@ class RunHistory(History):
         expired = log.next_seq - len(log.segments)
         return RangeHistory(log.next_seq, expired, self.covered.get(range_id, 0))
 
-    def version_of(self, name: TopicName) -> int:
-        """Return the version that a topic has now."""
-        return self.truth.topic(name).version
+    def over_limits(self, range_id: RangeId, limits: RetentionPolicy) -> int:
+        """Return the number below which a range's segments have been seen to exceed some limits."""
+        return self.exceeded.get((range_id, limits), 0)
 
     def segment(self, segment_id: SegmentId) -> SegmentHistory:
         """Return the history of a segment."""

@@ -95,9 +95,10 @@ class TargetScope:
         self._check_uncut_lines()
 
     def _suspected(self) -> frozenset[Broker]:
-        """Return the brokers that a frontend may suspect when it passes a retirement on."""
-        if any(tick.node in self.layout.frontends for tick in self.ticks):
-            # At any tick, a frontend can give up on a primary.
+        """Return the brokers that may be suspected when a vnode decides on a retirement."""
+        # At any tick, a frontend can give up on a primary. What coordinators suspect counts only
+        # if there is a grace period.
+        if self.layout.settings.grace or any(it.node in self.layout.frontends for it in self.ticks):
             return frozenset(self.layout.brokers)
         return self.first.truth.suspected
 

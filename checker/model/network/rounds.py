@@ -72,6 +72,10 @@ class Rounds:
     def fire(self, nodes: Iterable[Address]) -> None:
         """Begin a round: advance the clocks, and fire the timers of those nodes that run."""
         self.player.do(Elapse(ROUND_MS))
+        self.fire_timers(nodes)
+
+    def fire_timers(self, nodes: Iterable[Address]) -> None:
+        """Fire the timers of those nodes that run, with the suspects of a perfect detector."""
         # An operator may have added a broker that does not exist.
         suspects = self.conditions.dead | (self.player.truth.members() - self.conditions.live)
         for node in nodes:

@@ -502,10 +502,16 @@ class Service:
             batch = self._batch(client, length=settings.segment_max_bytes)
             return self.player.ask(client, crowd[client], batch)
 
-        waiting = [send(client) for client in dice.sample(sorted(crowd), len(crowd))]
+        # Producers can fall into a rhythm in which one of them is always a message late. Whether
+        # they do depends on when each begins, and on how the ticks fall between the messages.
+        starts = {client: dice.randrange(HOPS) for client in dice.sample(sorted(crowd), len(crowd))}
+        phases = {node: dice.randrange(HOPS) for node in self.network.nodes}
+        waiting: list[RequestId] = []
         for hop in range(TURNS * (settings.timeout + 1) * HOPS):
             if hop % HOPS == 0:
-                self.rounds.fire(self.network.nodes)
+                self.rounds.fire(())
+            self.rounds.fire_timers(node for node in phases if phases[node] == hop % HOPS)
+            waiting += [send(client) for client, start in starts.items() if start == hop]
             self.rounds.deliver_one_hop()
             for request in [each for each in waiting if self._result(each) is not None]:
                 waiting.remove(request)
@@ -515,7 +521,7 @@ class Service:
                 turns[request.client] += 1
                 if min(turns.values()) < TURNS:
                     waiting.append(send(request.client))
-            if not waiting:
+            if not waiting and hop >= HOPS:
                 break
         self.rounds.deliver()
         for request in waiting:

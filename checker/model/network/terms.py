@@ -21,6 +21,8 @@ class Terms:
     """Otherwise service is due only while each listed segment has a majority."""
     expires_by_policy_of_the_moment: bool = True
     """Otherwise a segment may expire by any policy that its topic has had, at today's age."""
+    moves_by_policy_of_the_moment: bool = True
+    """Otherwise a move may take a domain away that only a newer policy of its topic demands."""
     retires_only_spare_brokers: bool = True
     """Otherwise only the number of brokers is a reason to refuse a retirement."""
     tries: int = 1
@@ -36,6 +38,7 @@ REVISION_2 = Terms(
     is_live_when_idle_or_busy=False,
     counts_domains_of_dead_brokers=False,
     expires_by_policy_of_the_moment=False,
+    moves_by_policy_of_the_moment=False,
     retires_only_spare_brokers=False,
 )
 REVISION_1 = replace(

@@ -330,8 +330,8 @@ def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 
         case m.MoveReplica(segment_id, moves, old, new):
             way = f"from {disk_name(old)} to {disk_name(new)}"
             return f"of {segment_name(segment_id)} {way}, as move {moves + 1}"
-        case m.Expire(segment_id, version):
-            return segment_name(segment_id) + ("" if version is None else f", at version {version}")
+        case m.Expire(segment_id):
+            return segment_name(segment_id)
         case m.Handover(_, _, entries):
             return f"of {_names(entries) or 'no topics'}"
         case m.View(request, topic):

@@ -21,7 +21,7 @@ from malachi_model.checker.prove.target.history import (
     AnySegment,
     Write,
     batch_size,
-    topic_key,
+    limits_key,
 )
 from malachi_model.checker.prove.target.invariant import are_apart
 from malachi_model.checker.prove.target.records import Piece
@@ -34,8 +34,9 @@ from malachi_model.checker.support.formulas import (
     implies,
     negation,
 )
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Disk, RequestId
-from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence, TopicName
+from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence
 
 
 class Changed(NamedTuple):
@@ -198,17 +199,6 @@ def a_segment_expires_only_on_request(last: AnySegment) -> Formula:
     return any_of(equal(last.range.expired, last.id.seq + 1), is_due)
 
 
-def raise_version(history: AnyHistory, name: TopicName, version: int) -> Changed:
-    """Give a topic the version that it has after a command."""
-    after = history.changed((topic_key(name),), version=version)
-    return Changed(after, (claim(a_version_never_returns, history.version_of(name), version),))
-
-
-def a_version_never_returns(before: int, after: int) -> Formula:
-    """[TGT-27] A topic's version never falls, so an `Expire` that is outdated stays so."""
-    return ascending(before, after)
-
-
 def _with_replicas(
     history: AnyHistory, it: AnySegment, which: str, replicas: tuple[Disk, ...]
 ) -> AnyHistory:
@@ -231,6 +221,13 @@ def request_removal(it: AnySegment, is_requested: Formula) -> Changed:
     is_new = all_of(is_requested, negation(it.is_covered))
     covered = integer_if(is_new, it.id.seq + 1, it.range.covered)
     return Changed(it.history.changed(it.key[:1], covered=covered))
+
+
+def exceed_limits(it: AnySegment, limits: RetentionPolicy, is_over: Formula) -> Changed:
+    """Note that a segment and all earlier ones exceed some limits, if a formula holds."""
+    before = it.history.over_limits(it.id.range_id, limits)
+    after = integer_if(all_of(is_over, ascending(before, it.id.seq)), it.id.seq + 1, before)
+    return Changed(it.history.changed((*it.key[:1], *limits_key(limits)), over_limits=after))
 
 
 def lose_disk(history: AnyHistory, disk: Disk) -> Changed:

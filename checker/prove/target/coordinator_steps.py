@@ -7,9 +7,11 @@ from typing import Any
 from malachi_model.checker.model.network import guarantees
 from malachi_model.checker.model.network.history import (
     History,
-    removal_requests,
+    limits_of,
+    needs_policy,
     same_broker,
     same_disk,
+    segments_due,
 )
 from malachi_model.checker.model.network.nodes import crashed
 from malachi_model.checker.prove.paths import ExcludedError
@@ -230,7 +232,9 @@ def _note_requests(scene: Scene, now: int) -> None:
     """Let the history know which segments are over a limit by this coordinator's clock."""
     for view in scene.true_topics:
         for range_id in sorted(view.logs):
-            requests = removal_requests(scene.history, scene.settings, view, range_id, now)
-            for segment_id, is_requested in requests:
+            for segment_id, is_due in segments_due(scene.settings, view, range_id, now):
                 it = scene.history.segment(segment_id)
-                scene.change(changes.request_removal(it, is_requested))
+                if needs_policy(scene.history.terms, view, range_id):
+                    scene.change(changes.exceed_limits(it, limits_of(scene.settings, view), is_due))
+                else:
+                    scene.change(changes.request_removal(it, is_due))

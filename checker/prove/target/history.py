@@ -25,8 +25,9 @@ from malachi_model.checker.support.formulas import (
     equal,
     negation,
 )
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Address, Disk, RequestId, Settings, Span
-from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, TopicName
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId
 
 WATCHED = (unknown("watched client"), unknown("watched number"))
 """The one request whose batch the history follows. It can be any."""
@@ -78,9 +79,10 @@ def key_of(segment_id: SegmentId) -> Key:
     return range_key(segment_id.range_id), segment_id.seq
 
 
-def topic_key(name: TopicName) -> int:
-    """Return the integer by which the functions know one of the proof's two topics."""
-    return 0 if name == NAME else 1
+def limits_key(limits: RetentionPolicy) -> Key:
+    """Return the arguments by which the functions know limits: a flag and a value for each."""
+    age, size = limits.max_age_ms, limits.max_bytes
+    return (*((0, 0) if age is None else (1, age)), *((0, 0) if size is None else (1, size)))
 
 
 def range_key(range_id: RangeId) -> int:
@@ -139,9 +141,9 @@ class AnyHistory(History):
         key = range_key(range_id)
         return RangeHistory(*(self.value(name, key) for name in RangeHistory._fields))
 
-    def version_of(self, name: TopicName) -> int:
-        """Return the version that a topic has now."""
-        return int_of(self.value("version", topic_key(name)))
+    def over_limits(self, range_id: RangeId, limits: RetentionPolicy) -> int:
+        """Return the number below which a range's segments have been seen to exceed some limits."""
+        return int_of(self.value("over_limits", range_key(range_id), *limits_key(limits)))
 
     def segment(self, segment_id: SegmentId) -> "AnySegment":
         """Return the history of a segment."""

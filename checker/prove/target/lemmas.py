@@ -24,11 +24,11 @@ from malachi_model.checker.prove.target.history import AnySegment, key_of
 from malachi_model.checker.prove.target.lazy import lazy_replace
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.names import OWNER, ROOT, SUCCESSOR
-from malachi_model.checker.prove.target.narrowing import Case, Varies
+from malachi_model.checker.prove.target.narrowing import RETENTION, Case, Varies
 from malachi_model.checker.prove.target.parts import any_finished_part
 from malachi_model.checker.prove.target.records import Piece
 from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import field_types
+from malachi_model.checker.prove.target.typed import any_of_type, field_types
 from malachi_model.checker.prove.target.vnode_steps import a_vnode_lists_the_history, current_log
 from malachi_model.checker.support.formulas import (
     Formula,
@@ -38,6 +38,7 @@ from malachi_model.checker.support.formulas import (
     equal,
     negation,
 )
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Message, Parts, Response, Send, Status
 from malachi_model.reference.target.values import Disk, Log, Settings
 from malachi_model.reference.target.vnode import Vnode, first_state
@@ -81,17 +82,19 @@ def _seal(scene: Scene, it: AnySegment) -> Changed:
     return changes.seal_segment(it, scene.integer("changed.end"), scene.integer("now"))
 
 
+def _exceed(scene: Scene, it: AnySegment) -> Changed:
+    return changes.exceed_limits(it, any_of_type(scene, RetentionPolicy, "changed"), is_over=True)
+
+
 CHANGES: Mapping[str, Callable[[Scene, AnySegment], Changed]] = {
     "a batch is written": _write,
     "a copy changes": _change_copy,
     "a disk is lost": lambda scene, it: changes.lose_disk(it.history, _any_disk(scene, "store")),
     "a request covers a segment": lambda _, it: changes.request_removal(it, is_requested=True),
+    "a segment exceeds a limit": _exceed,
     "a segment opens": _open,
     "a segment is sealed": _seal,
     "a replica moves": lambda scene, it: changes.move_replica(it, _any_replicas(scene)),
-    "a command is applied": lambda scene, it: changes.raise_version(
-        it.history, it.id.range_id.topic, scene.integer("changed.version")
-    ),
     "segments expire": lambda _, it: changes.expire_below(
         it.history, it.id.range_id, it.id.seq + 1
     ),
@@ -102,7 +105,7 @@ BY_A_VNODE = ("a segment opens", "a segment is sealed", "a replica moves", "segm
 
 def keep_everything(name: str, scene: Scene) -> None:
     """Claim that a change keeps one thing true. Each execution path takes another."""
-    scene.case = Case("one segment", Varies.GAPS, 1, 1)
+    scene.case = Case("one segment", Varies.GAPS | RETENTION, 1, 1)
     it = _any_segment(scene, "changed")
     changed = CHANGES[name](scene, it)
     scene.assume(*(each.formula for each in changed.conditions))

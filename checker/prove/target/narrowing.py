@@ -406,12 +406,23 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         _ANY_RING,
     ),
     "a vnode gets Forward": (
-        Case("any ranges", _ONE_RING | Varies.RINGS),
+        Case("any ranges", (_ONE_RING | Varies.RINGS) & ~PLACEMENT),
         Case("members", Varies.MEMBERS | Varies.PROPOSALS, 0, 1),
         Case("racks and suspects", Varies.RACKS | Varies.SUSPECTS, 0, 1),
     ),
-    "a vnode gets MoveReplica": (*_OF_A_VNODE, Case("members", Varies.MEMBERS, 0)),
-    "a vnode gets Expire": _OF_A_VNODE,
+    "a vnode gets MoveReplica": (
+        Case("one range", Varies.GAPS),
+        Case("any ranges", SHAPES, 1),
+        Case("racks", Varies.POLICIES | Varies.RACKS, 1),
+        Case("members", Varies.MEMBERS, 0),
+        _ANY_RING,
+    ),
+    "a vnode gets Expire": (
+        Case("one range", Varies.GAPS),
+        Case("any ranges", SHAPES, 1),
+        Case("any limits", Varies.RANGES | Varies.POLICIES | RETENTION, 1),
+        _ANY_RING,
+    ),
     "a vnode gets ListTopics": (
         Case("any ranges", SHAPES),
         Case("members", Varies.MEMBERS | Varies.RINGS),
@@ -440,12 +451,6 @@ SAMPLED = {
 """The names of what has only sample values, or varies only in some cases: see `uniformity`."""
 
 UNTAKEN: Mapping[str, str] = {
-    "target.values.Settings.policy_of: `listed is None` is true": (
-        "Nobody asks for the policy of a deleted topic."
-    ),
-    "target.values.Settings.retention_of: `listed is not None` is false": (
-        "Nobody asks for the retention of a deleted topic."
-    ),
     "target.vnode._new_head: `range_id is None` is true": (
         "An opening is refused if no range owns the key."
     ),

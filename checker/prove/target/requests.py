@@ -2,7 +2,7 @@
 
 They follow an operator's command from its client to the metadata of the topic. So a view lacks a
 range only if a client has deleted its topic, and names only a policy that a client has bound. That
-is what `removal_requests` reads.
+is what `segments_due` reads.
 """
 
 from collections.abc import Callable

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.network.guarantees import was_log
-from malachi_model.checker.model.network.history import History, same_broker
+from malachi_model.checker.model.network.history import History, limits_of, same_broker
 from malachi_model.checker.model.network.nodes import Event, crashed
 from malachi_model.checker.prove.target import arbitrary, changes, listings, proposals, requests
 from malachi_model.checker.prove.target.closure import require_closure
@@ -18,6 +18,7 @@ from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
     any_of,
+    ascending,
     equal,
     iff,
     negation,
@@ -27,6 +28,7 @@ from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.messages import (
     Decided,
     Entry,
+    Expire,
     Handover,
     Joined,
     Present,
@@ -303,9 +305,8 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
     scene.require(requests.a_command_is_for_one_version, accepted, before, after)
     if after is before and accepted is None:
         return
-    # The history has the version of the topic's owner, because it changes with it here.
-    scene.assume(equal(before.version, scene.before.version_of(before.name)))
-    scene.change(changes.raise_version(scene.history, before.name, after.version))
+    if (expiry := requests.received(event, Expire)) is not None:
+        _note_request(scene, before, expiry.segment_id)
     if accepted or not is_kept(before, after, "metadata") or set(before.logs) != set(after.logs):
         command = None if accepted is None else accepted.command
         scene.require(requests.only_a_deletion_unlists_a_range, command, before, after)
@@ -323,6 +324,18 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
         if new is not old:
             _follow_log(scene, event, range_id, settled(old), new)
             scene.require(a_vnode_lists_the_history, scene.history, range_id, new)
+
+
+def _note_request(scene: Scene, topic: Topic, segment_id: SegmentId) -> None:
+    """Let a request cover a segment that exceeds the limits which its topic has at this moment.
+
+    This is what the theorem means by a request. It reads only the history and the topic's fields,
+    so a vnode that obeys an outdated `Expire` removes a segment that no request covers.
+    """
+    over = scene.history.over_limits(segment_id.range_id, limits_of(scene.settings, topic))
+    is_deleted = segment_id.range_id not in topic.metadata.ranges
+    is_requested = is_deleted or ascending(segment_id.seq + 1, over)
+    scene.change(changes.request_removal(scene.history.segment(segment_id), is_requested))
 
 
 def _follow_log(scene: Scene, event: Event, range_id: RangeId, old: Log, new: Log) -> None:

@@ -188,5 +188,5 @@ def test_a_cluster_with_a_program_of_revision_2_runs_that_revision(tmp_path):
         cluster.roll("t")
         cluster.settle()
 
-        # Today's rules would demand that its `Expire` names the topic's version.
+        # Today's rules would demand that its `Expire` names the topic's limits.
         assert cluster.segments("t") == []

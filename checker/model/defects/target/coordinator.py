@@ -264,8 +264,8 @@ def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
 
 
 @seeded(124, Tick, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
-def expiry_names_no_version(node: Coordinator, event: Tick) -> Stepped:
-    """[TGT-50] A coordinator does not say from which version of a topic it took the policy."""
+def expiry_names_no_limits(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-50] A coordinator does not say by which limits it lets segments expire."""
     stepped = coordinator.step(node, event)
     return with_messages(stepped, m.Expire, lambda expiry: m.Expire(expiry.segment_id))
 

@@ -11,6 +11,7 @@ from malachi_model.checker.model.defects.target.seeding import (
     seeder,
     with_logs,
     with_messages,
+    without,
 )
 from malachi_model.checker.model.network import answer_invariants as answers
 from malachi_model.checker.model.network import copy_invariants as copies
@@ -495,8 +496,17 @@ def health_waits_for_a_retired_broker(node: Frontend, event: Delivery[m.Audited]
 
 # Load.
 
+Asking = m.View | m.Absent | m.Fenced | Tick
+"""The events at which a produce that has already waited asks for a segment."""
 
-@seeded(127, m.View | m.Absent | Tick, load_runs.crowd, service.every_valid_request_succeeds)
-def producers_hide_their_age(node: Frontend, event: Delivery[m.View | m.Absent] | Tick) -> Stepped:
+
+@seeded(127, Asking, load_runs.crowd, service.every_valid_request_succeeds)
+def producers_hide_their_age(node: Frontend, event: Delivery[m.ToFrontend] | Tick) -> Stepped:
     """[TGT-37] A frontend does not tell the vnode how long a produce has waited."""
     return with_messages(frontend.step(node, event), m.OpenSegment, lambda it: replace(it, ticks=0))
+
+
+@seeded(135, m.Fenced, load_runs.scattered_crowd, service.every_valid_request_succeeds)
+def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
+    """[TGT-38] A produce that has waited long asks for the next segment only after the seal."""
+    return without(frontend.step(node, event), lambda message: isinstance(message, m.OpenSegment))

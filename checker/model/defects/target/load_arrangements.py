@@ -6,7 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.model.defects.target.arrangements import BIND
 from malachi_model.checker.model.defects.target.seeding import LIGHT_LOAD, Arrangement, arranged
 from malachi_model.checker.model.network.actions import Elapse, Stop
-from malachi_model.checker.model.network.stage import Stage
+from malachi_model.checker.model.network.stage import Stage, kind, small_layout
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.maps import Map
@@ -30,6 +30,18 @@ def paused_coordinator(stage: Stage) -> None:
     stage.tick("c1")
 
 
+@arranged(
+    brokers=4, racks="aabc", default_policy=Policy("rack"), policies=Map({BIND.policy: THREE_RACKS})
+)
+def late_move(stage: Stage) -> None:
+    """A move away from the only broker of a rack arrives after the topic has come to need it."""
+    stage.produce("a")
+    stage.roll()
+    stage.coordinate(4, suspects=[Broker("b4")], hold=kind("MoveReplica"))
+    stage.ask(BIND)
+    stage.release()
+
+
 @arranged(replace(LIGHT_LOAD, heals_under_load=True))
 def busy_healing(stage: Stage) -> None:
     """A transfer is lost in a busy cluster, and no second coordinator makes up for that."""
@@ -46,6 +58,18 @@ def healing_through_a_small_window(stage: Stage) -> None:
 def crowd(stage: Stage) -> None:
     """Several producers compete for one range, and each batch fills a segment."""
     stage.produce("a")
+
+
+# The seed gives five producers a rhythm in which one of them is always a message late.
+scattered_crowd = replace(
+    crowd,
+    layout=replace(
+        small_layout(replicas=1, segment_max_bytes=100),
+        frontends=("f1", "f2", "f3", "f4", "f5"),
+        coordinators=("c1",),
+    ),
+    plan=replace(crowd.plan, seed=80),
+)
 
 
 @arranged(replace(LIGHT_LOAD, retires_brokers=True), brokers=5)

@@ -422,7 +422,7 @@ def membership_is_sent_once(node: Vnode, event: Tick) -> Stepped:
 
 @seeded(123, m.Expire, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
 def outdated_expiry_counts(node: Vnode, event: Delivery[m.Expire]) -> Stepped:
-    """[TGT-27] A vnode applies an `Expire` although the topic has changed since it was decided."""
+    """[TGT-27] A vnode applies an `Expire` although the topic has got other limits meanwhile."""
     return vnode.step(node, replace(event, message=m.Expire(event.message.segment_id)))
 
 
@@ -435,7 +435,9 @@ def producers_are_served_by_name(node: Vnode, event: Delivery[m.OpenSegment]) ->
 @seeded(128, m.Forward, load_runs.retirement_beside_the_dead, service.every_valid_request_succeeds)
 def dead_brokers_count_as_left(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
     """[TGT-58] A vnode counts on suspected brokers when it lets another one retire."""
-    return vnode.step(node, replace(event, message=replace(event.message, suspects=frozenset())))
+    trusting = replace(event, message=replace(event.message, suspects=frozenset()))
+    after, sends = vnode.step(replace(node, absences=Map()), trusting)
+    return replace(after, absences=node.absences), sends
 
 
 @seeded(129, m.Forward, load_runs.retirement_of_a_rack, service.every_valid_request_succeeds)
@@ -475,3 +477,9 @@ def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> S
     """[TGT-23] A vnode puts each new segment on a broker that the coordinators cannot reach."""
     after, sends = vnode.step(replace(node, absences=Map()), event)
     return replace(after, absences=node.absences), sends
+
+
+@seeded(134, m.MoveReplica, load_runs.late_move, listings.records_are_kept_where_the_operator_asked)
+def move_ignores_a_new_policy(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped:
+    """[TGT-26] A vnode applies a move that takes away a rack which the topic now demands."""
+    return misconfigured(vnode.step, node, event, {"policies": Map()})
