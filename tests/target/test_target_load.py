@@ -1,5 +1,6 @@
 """Liveness in an idle cluster and in a busy one. Revision 2 has the faults that it has to find."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -20,6 +21,7 @@ from malachi_model.reference.target.values import Policy
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage
 
+DEFAULT_RUNS = TARGET_RUNS[Level.QUICK]  # read at import, since a fixture lowers it
 UNSERVED = {"every_valid_request_succeeds"}
 FAULTS = {
     # The cluster, its dead brokers, the option of `Serve`, and what revision 2 violates.
@@ -153,9 +155,9 @@ def fault_shown_by(run):
         return "churn"
     if "lack of domains" in harm and not retired:
         return "racks"
-    if "unavailable" in harm and plan.retires_brokers and retired:
-        return "retire"
-    return "crowd" if "unavailable" in harm and plan.serves_a_crowd else None
+    if re.fullmatch(r"writer\d.* unavailable", harm):  # only those of a crowd are numbered
+        return "crowd"
+    return "retire" if "unavailable" in harm and plan.retires_brokers and retired else None
 
 
 @pytest.mark.slow
@@ -163,7 +165,7 @@ def fault_shown_by(run):
 def test_the_default_runs_find_each_fault_of_revision_2_by_themselves():
     missing = {"healing", "crowd", "retire", "racks", "churn"}
 
-    for seed in range(TARGET_RUNS[Level.QUICK] // 2):
+    for seed in range(DEFAULT_RUNS // 2):
         missing.discard(fault_shown_by(play_seed(seed, roles_in(2), 2)))
         if not missing:
             break
