@@ -1,20 +1,38 @@
-"""The proof of the target protocol: an induction over the `step` functions of its roles.
+"""The proof that the target protocol keeps acknowledged records, in runs of any length.
 
-Read `invariant` and `changes` first: they say what is true of a segment's history, and how that
-history may change. `lemmas` shows that these changes keep the invariant and the guarantees of all
-messages. The four `*_steps` modules show that each step of a role makes only such changes,
-and keeps its own state and its messages true. Each of their `obligations` must have a state that
-satisfies its premise.
+The method is an *inductive invariant*: a statement that is true of the first state, that no step
+can make false, and that implies the theorem. It is stated in *history variables*, which no node can
+see, such as what a segment's primary wrote and what each disk has confirmed.
 
-The guarantees are in `model/network/guarantees.py`. `requests` says when a removal was requested,
-`parts` what the id of a part stands for, and `quorums` covers other numbers of replicas. `paced`
-shows that pacing only holds messages back.
+The proof is divided by *rely-guarantee* reasoning. A message carries a guarantee, which its sender
+has to establish and its receiver may rely on. The history may change only in a few permitted ways,
+and lemmas show that these keep the invariant and every guarantee true. So it is enough to look at
+one step of one node at a time, and a late or duplicated message does no harm.
 
-`typed` makes the inputs from their types, with the help of `listings`, `arbitrary`, `members`,
-`proposals` and `surveys`. `narrowing` lists all that they leave out, and `closure` shows that the
-results of a step are inputs again. `substitutes` has the functions that are replaced while the
-roles run. `guards` looks for code that no path has tried.
+An *obligation* covers one role and one kind of event, or one lemma. Take "a store gets Holds":
 
-`last_proof` tells which obligations an edit touches, and `uniformity` which edits may act otherwise
-beyond the bounds. `sampling` looks for a counterexample there, and `large_runs` on plain values.
+1. Choose an arbitrary store and an arbitrary `Holds`. Assume the invariant, and the message's
+   guarantee that the follower has confirmed the records below `end`.
+2. Run the real `store.step` by *symbolic execution*: integers are unknowns, and each comparison is
+   explored with both results.
+3. On each path, ask Z3 whether a claim can be false. For example, if the store sends `Stored`, a
+   majority must have confirmed the batch, or the batch must lie below the seal.
+
+Integers are unbounded, but the collections that one step sees have *small-scope bounds*. That the
+roles treat larger collections alike is assumed, and not proved.
+
+Where to read:
+
+- The argument: `invariant` and `changes` come first, then `lemmas` and the four `*_steps` modules.
+  The guarantees are in `model/network/guarantees.py`. `requests` defines a requested removal,
+  `parts` covers divided batches, `quorums` other numbers of replicas, and `paced` the pacing of
+  healing. `closure` shows that the results of a step are valid inputs of the next step.
+- The inputs: `typed` generates them from type annotations, helped by `arbitrary`, `listings`,
+  `members`, `proposals` and `surveys`. `narrowing` lists the bounds.
+- The symbolic values: `history`, `lazy`, `names`, `records` and `substitutes`.
+- The engine: `obligations` lists what to prove, `proof` explores the paths, `scene` holds one path,
+  `conditions` names the claims, and `display` prints a counterexample.
+- The safeguards against a proof that misses code: `guards`, `constants`, `crashes`, `uniformity`.
+- After an edit: `last_proof` finds the affected obligations. `sampling` and `large_runs` look for
+  counterexamples beyond the bounds.
 """

@@ -1,6 +1,19 @@
-"""The ways in which a history can change, each with the conditions under which it may.
+"""The permitted changes of the history variables, each with its preconditions.
 
-A step of a role has to show these conditions, and `lemmas` may assume them.
+These are the actions of an abstract specification, and they join the two halves of the proof. A
+step of a role has to establish the preconditions of each change that it makes. `lemmas` assumes the
+preconditions, and shows that the change keeps the invariant. For example, a vnode may seal a
+segment at offset 5 only if a majority of the original replicas is fenced at 5.
+
+A change returns the new history together with its preconditions, and checks nothing itself.
+`history.changed(key, name=value)` assigns to the history variable `name` at `key`. A key is
+`(range,)`, `(range, segment number)`, or the latter followed by a disk, a length or a position in
+the replica set. The lengths of copies are counted from the segment's start.
+
+`first` is a segment's original replica set, and `listed` is its current one. A segment is *covered*
+once its removal has been requested. A copy is *sound* if it is open or fenced, and *whole* if it
+reaches the sealed end. Its `move` numbers the replica move for which it was healed. `ascending(a,
+b)` means a <= b.
 """
 
 from dataclasses import replace
@@ -49,63 +62,68 @@ class Changed(NamedTuple):
 # What a store does.
 
 
-def write_batch(it: AnySegment, disk: Disk, request: RequestId) -> Changed:
+def write_batch(segment: AnySegment, disk: Disk, request: RequestId) -> Changed:
     """Add a request's batch to what the primary wrote, and to the primary's copy."""
-    history = it.history
+    history = segment.history
     count, is_watched = history.count_of(request), history.is_watched(request)
-    length = it.written - it.start + count
-    size = it.bytes_below(it.written) + batch_size(Piece(request, 0, count))
-    is_placed, place, _ = it.watched
+    length = segment.written - segment.start + count
+    size = segment.bytes_below(segment.written) + batch_size(Piece(request, 0, count))
+    # The history records the offset of only one arbitrary batch, the watched one. That offset
+    # changes only if this is the watched request.
+    is_placed, place, _ = segment.watched
     after = (
         history.changed(
-            it.key,
+            segment.key,
             written=length,
             is_placed=any_of(is_watched, is_placed),
-            place=either(is_watched, it.written, place),
+            place=either(is_watched, segment.written, place),
         )
-        .changed((*it.key, length), bytes=size)
-        .changed((*it.key, *disk), length=length, confirmed=length)
+        .changed((*segment.key, length), bytes=size)
+        .changed((*segment.key, *disk), length=length, confirmed=length)
     )
-    conditions = (claim(only_an_open_primary_writes_a_batch_once, it, disk, request),)
-    return Changed(replace(after, write=Write(it.id, request, it.written)), conditions)
+    conditions = (claim(only_an_open_primary_writes_a_batch_once, segment, disk, request),)
+    return Changed(replace(after, write=Write(segment.id, request, segment.written)), conditions)
 
 
 def only_an_open_primary_writes_a_batch_once(
-    it: AnySegment, disk: Disk, request: RequestId
+    segment: AnySegment, disk: Disk, request: RequestId
 ) -> Formula:
-    """[TGT-3] Only the primary's open copy takes a batch: a new one, and while it is not full."""
-    history = it.history
+    """[TGT-3] Only the primary's open copy takes a batch: a new one, and while it is not full.
+
+    "Once" is stated for the watched request. That can be any request, so it holds for all.
+    """
+    history = segment.history
     return all_of(
-        all_of(it.is_opened, same_disk(disk, it.first[0]), it.copy(disk).is_open),
-        implies(history.is_watched(request), negation(it.watched[0])),
+        all_of(segment.is_opened, same_disk(disk, segment.first[0]), segment.copy(disk).is_open),
+        implies(history.is_watched(request), negation(segment.watched[0])),
         ascending(1, history.count_of(request)),
-        ascending(it.bytes_below(it.written) + 1, history.settings.segment_max_bytes),
+        ascending(segment.bytes_below(segment.written) + 1, history.settings.segment_max_bytes),
     )
 
 
-def change_copy(it: AnySegment, disk: Disk, new: CopyHistory, *, is_damage: bool) -> Changed:
-    """Give a copy another status, end and move. What it has confirmed follows from these."""
-    confirmed = integer_if(new.is_open, new.end, it.copy(disk).confirmed)
-    after = it.history.changed(
-        (*it.key, *disk),
+def change_copy(segment: AnySegment, disk: Disk, new: CopyHistory, *, is_damage: bool) -> Changed:
+    """Set a copy's status, end and move. Its confirmed end changes only if it stays open."""
+    confirmed = integer_if(new.is_open, new.end, segment.copy(disk).confirmed)
+    after = segment.history.changed(
+        (*segment.key, *disk),
         status=new.status,
-        length=new.end - it.start,
-        confirmed=confirmed - it.start,
+        length=new.end - segment.start,
+        confirmed=confirmed - segment.start,
         move=new.move,
     )
     conditions = (
-        claim(a_copy_ends_after_a_written_batch, it, new),
-        claim(a_closed_copy_never_opens_again, it.copy(disk), new),
-        claim(a_copy_loses_records_only_by_damage_or_when_unlisted, it, disk, new, is_damage),
-        claim(only_a_whole_copy_is_healed, it, disk, new),
+        claim(a_copy_ends_after_a_written_batch, segment, new),
+        claim(a_closed_copy_never_opens_again, segment.copy(disk), new),
+        claim(a_copy_loses_records_only_by_damage_or_when_unlisted, segment, disk, new, is_damage),
+        claim(only_a_whole_copy_is_healed, segment, disk, new),
     )
     return Changed(after, conditions)
 
 
-def a_copy_ends_after_a_written_batch(it: AnySegment, new: CopyHistory) -> Formula:
+def a_copy_ends_after_a_written_batch(segment: AnySegment, new: CopyHistory) -> Formula:
     """[TGT-3] A copy is of an opened segment, and ends after a batch that the primary wrote."""
-    is_empty = implies(negation(new.is_sound), equal(new.end, it.start))
-    return all_of(it.is_opened, it.is_end(new.end), is_empty)
+    is_empty = implies(negation(new.is_sound), equal(new.end, segment.start))
+    return all_of(segment.is_opened, segment.is_end(new.end), is_empty)
 
 
 def a_closed_copy_never_opens_again(old: CopyHistory, new: CopyHistory) -> Formula:
@@ -114,97 +132,115 @@ def a_closed_copy_never_opens_again(old: CopyHistory, new: CopyHistory) -> Formu
 
 
 def a_copy_loses_records_only_by_damage_or_when_unlisted(
-    it: AnySegment, disk: Disk, new: CopyHistory, is_damage: bool
+    segment: AnySegment, disk: Disk, new: CopyHistory, is_damage: bool
 ) -> Formula:
-    """[TGT-13] A store deletes a copy only if no listing has it, or can still come to have it."""
-    old = it.copy(disk)
-    is_unlisted = all_of(negation(is_among(disk, it.listed)), ascending(old.move, it.moves))
+    """[TGT-13] A store deletes a copy only if no listing has it, or can still come to have it.
+
+    There are four permitted outcomes: the copy is intact and no shorter; it was already damaged or
+    removed and stays so; the event damages it; or it is removed and nobody needs it.
+    """
+    old = segment.copy(disk)
+    # A copy that was healed for a future move is still needed, because that move may yet happen.
+    is_unlisted = all_of(
+        negation(is_among(disk, segment.listed)), ascending(old.move, segment.moves)
+    )
     return any_of(
         all_of(new.is_sound, ascending(old.end, new.end)),
         all_of(negation(old.is_sound), equal(new.status, old.status)),
         all_of(equal(new.status, DAMAGED), is_damage),
-        all_of(equal(new.status, REMOVED), any_of(it.is_expired, is_unlisted)),
+        all_of(equal(new.status, REMOVED), any_of(segment.is_expired, is_unlisted)),
     )
 
 
-def only_a_whole_copy_is_healed(it: AnySegment, disk: Disk, new: CopyHistory) -> Formula:
+def only_a_whole_copy_is_healed(segment: AnySegment, disk: Disk, new: CopyHistory) -> Formula:
     """[TGT-12] A copy's move never falls. It rises, or a lost copy returns, only if it is whole."""
-    old = it.copy(disk)
+    old = segment.copy(disk)
     has_returned = all_of(negation(old.is_sound), new.is_sound)
     is_healed = any_of(has_returned, ascending(old.move + 1, new.move))
-    is_whole = all_of(it.is_sealed, ascending(it.seal_end, new.end))
+    is_whole = all_of(segment.is_sealed, ascending(segment.seal_end, new.end))
     return all_of(ascending(old.move, new.move), implies(is_healed, is_whole))
 
 
 # What a vnode does.
 
 
-def open_segment(it: AnySegment, start: int, replicas: tuple[Disk, ...]) -> Changed:
-    """List a new head."""
-    after = it.history.changed(it.key[:1], opened=it.id.seq + 1).changed(it.key, start=start)
+def open_segment(segment: AnySegment, start: int, replicas: tuple[Disk, ...]) -> Changed:
+    """Open the next segment of a range, at the offset `start` and on these replicas."""
+    after = segment.history.changed(segment.key[:1], opened=segment.id.seq + 1).changed(
+        segment.key, start=start
+    )
     for which in ("first", "listed"):
-        after = _with_replicas(after, it, which, replicas)
-    return Changed(after, (claim(a_segment_opens_at_the_last_seal, it, start, replicas),))
+        after = _with_replicas(after, segment, which, replicas)
+    return Changed(after, (claim(a_segment_opens_at_the_last_seal, segment, start, replicas),))
 
 
 def a_segment_opens_at_the_last_seal(
-    it: AnySegment, start: int, replicas: tuple[Disk, ...]
+    segment: AnySegment, start: int, replicas: tuple[Disk, ...]
 ) -> Formula:
     """[TGT-22] A new segment has the next id, starts at the last seal, and has all replicas."""
-    last = it.history.segment(predecessor(it.id))
-    follows = any_of(equal(it.id.seq, 0), all_of(last.is_sealed, equal(last.seal_end, start)))
-    is_replicated = len(replicas) == it.history.settings.replicas and are_apart(replicas)
-    return all_of(equal(it.id.seq, it.range.opened), follows, is_replicated)
+    last = segment.history.segment(predecessor(segment.id))
+    follows = any_of(equal(segment.id.seq, 0), all_of(last.is_sealed, equal(last.seal_end, start)))
+    is_replicated = len(replicas) == segment.history.settings.replicas and are_apart(replicas)
+    return all_of(equal(segment.id.seq, segment.range.opened), follows, is_replicated)
 
 
-def seal_segment(it: AnySegment, end: int, now: int) -> Changed:
-    """Seal a head."""
-    after = it.history.changed(it.key, is_sealed=True, seal_end=end, sealed_at=now)
-    return Changed(after, (claim(a_majority_is_fenced_at_the_seal, it, end),))
+def seal_segment(segment: AnySegment, end: int, now: int) -> Changed:
+    """Seal an active segment at the offset `end` and the time `now`."""
+    after = segment.history.changed(segment.key, is_sealed=True, seal_end=end, sealed_at=now)
+    return Changed(after, (claim(a_majority_is_fenced_at_the_seal, segment, end),))
 
 
-def a_majority_is_fenced_at_the_seal(it: AnySegment, end: int) -> Formula:
+def a_majority_is_fenced_at_the_seal(segment: AnySegment, end: int) -> Formula:
     """[TGT-25] A segment is sealed once, at an end at which a majority is fenced."""
-    is_agreed = majority(it.is_fenced_at(disk, end) for disk in it.first)
-    return all_of(it.is_opened, negation(it.is_sealed), it.is_end(end), is_agreed)
+    is_agreed = majority(segment.is_fenced_at(disk, end) for disk in segment.first)
+    return all_of(segment.is_opened, negation(segment.is_sealed), segment.is_end(end), is_agreed)
 
 
-def move_replica(it: AnySegment, replicas: tuple[Disk, ...]) -> Changed:
-    """List other replicas for a sealed segment."""
-    after = _with_replicas(it.history.changed(it.key, moves=it.moves + 1), it, "listed", replicas)
-    return Changed(after, (claim(a_move_lists_only_a_copy_healed_for_it, it, replicas),))
+def move_replica(segment: AnySegment, replicas: tuple[Disk, ...]) -> Changed:
+    """Give a sealed segment a new replica set, and count the move."""
+    after = _with_replicas(
+        segment.history.changed(segment.key, moves=segment.moves + 1), segment, "listed", replicas
+    )
+    return Changed(after, (claim(a_move_lists_only_a_copy_healed_for_it, segment, replicas),))
 
 
-def a_move_lists_only_a_copy_healed_for_it(it: AnySegment, replicas: tuple[Disk, ...]) -> Formula:
+def a_move_lists_only_a_copy_healed_for_it(
+    segment: AnySegment, replicas: tuple[Disk, ...]
+) -> Formula:
     """[TGT-26] A move of a sealed segment lists a new disk only if it was healed for that move."""
-    if len(replicas) != len(it.listed):
+    if len(replicas) != len(segment.listed):
         return False
     kept_or_healed = (
-        any_of(same_disk(old, new), ascending(it.moves + 1, it.copy(new).move))
-        for old, new in zip(it.listed, replicas, strict=True)
+        any_of(same_disk(old, new), ascending(segment.moves + 1, segment.copy(new).move))
+        for old, new in zip(segment.listed, replicas, strict=True)
     )
-    return all_of(it.is_sealed, are_apart(replicas), *kept_or_healed)
+    return all_of(segment.is_sealed, are_apart(replicas), *kept_or_healed)
 
 
 def expire_below(history: AnyHistory, range_id: RangeId, seq: int) -> Changed:
-    """Stop listing the segments of a range below a number."""
+    """Expire all segments of a range whose numbers are below `seq`."""
     last = history.segment(SegmentId(range_id, Sequence(seq - 1)))
     after = history.changed(last.key[:1], expired=seq)
     return Changed(after, (claim(a_segment_expires_only_on_request, last),))
 
 
 def a_segment_expires_only_on_request(last: AnySegment) -> Formula:
-    """[TGT-27] Only sealed segments that a request covers stop being listed, and none returns."""
+    """[TGT-27] Only sealed segments that a request covers stop being listed, and none returns.
+
+    `last` is the newest expired segment after the change. Either it was that before, so that
+    nothing changes, or it is sealed and its removal has been requested.
+    """
     is_due = all_of(ascending(last.range.expired, last.id.seq), last.is_sealed, last.is_covered)
     return any_of(equal(last.range.expired, last.id.seq + 1), is_due)
 
 
 def _with_replicas(
-    history: AnyHistory, it: AnySegment, which: str, replicas: tuple[Disk, ...]
+    history: AnyHistory, segment: AnySegment, which: str, replicas: tuple[Disk, ...]
 ) -> AnyHistory:
+    """Return the history with a new replica set. `which` is "first" or "listed"."""
     for place, disk in enumerate(replicas):
         values = {f"{which}_broker": disk.broker, f"{which}_disk": disk.id}
-        history = history.changed((*it.key, place), **values)
+        history = history.changed((*segment.key, place), **values)
     return history
 
 
@@ -216,18 +252,26 @@ def predecessor(segment_id: SegmentId) -> SegmentId:
 # What happens to the cluster. These changes have no conditions.
 
 
-def request_removal(it: AnySegment, is_requested: Formula) -> Changed:
-    """Let a request cover a segment and all earlier ones, if a formula holds."""
-    is_new = all_of(is_requested, negation(it.is_covered))
-    covered = integer_if(is_new, it.id.seq + 1, it.range.covered)
-    return Changed(it.history.changed(it.key[:1], covered=covered))
+def request_removal(segment: AnySegment, is_requested: Formula) -> Changed:
+    """Record that a segment and all earlier ones may be removed, if `is_requested` holds."""
+    is_new = all_of(is_requested, negation(segment.is_covered))
+    covered = integer_if(is_new, segment.id.seq + 1, segment.range.covered)
+    return Changed(segment.history.changed(segment.key[:1], covered=covered))
 
 
-def exceed_limits(it: AnySegment, limits: RetentionPolicy, is_over: Formula) -> Changed:
-    """Note that a segment and all earlier ones exceed some limits, if a formula holds."""
-    before = it.history.over_limits(it.id.range_id, limits)
-    after = integer_if(all_of(is_over, ascending(before, it.id.seq)), it.id.seq + 1, before)
-    return Changed(it.history.changed((*it.key[:1], *limits_key(limits)), over_limits=after))
+def exceed_limits(segment: AnySegment, limits: RetentionPolicy, is_over: Formula) -> Changed:
+    """Record that a segment and all earlier ones exceed retention limits, if `is_over` holds.
+
+    For each range and set of limits, the history keeps the segment number below which all segments
+    exceed those limits. That number never falls.
+    """
+    before = segment.history.over_limits(segment.id.range_id, limits)
+    after = integer_if(
+        all_of(is_over, ascending(before, segment.id.seq)), segment.id.seq + 1, before
+    )
+    return Changed(
+        segment.history.changed((*segment.key[:1], *limits_key(limits)), over_limits=after)
+    )
 
 
 def lose_disk(history: AnyHistory, disk: Disk) -> Changed:

@@ -1,7 +1,12 @@
-"""Closes the induction: what a step leaves or sends is again something that the inputs cover.
+"""Closes the induction: whatever a step stores or sends must be a valid input of later steps.
 
-Each value has the type that its field declares. Each segment, topic, closing, membership and
-proposal keeps the invariant that is assumed of it, in whichever field or message it occurs.
+An obligation assumes that its inputs have their declared types, and that each segment, topic,
+closing, membership and proposal in them satisfies an invariant. That is justified only if every
+step establishes the same of its outputs. So this module walks through the new state and the sent
+messages, checks each value against its annotation, and claims the invariant of each such value.
+
+For example, a frontend that stored a segment with an invented seal would fail the claim that a
+vnode once listed that segment. A value of the wrong type leaves the proof undecided.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -46,7 +51,11 @@ def a_view_was_once_true(history: History, view: Topic) -> Formula:
 
 
 def a_view_shows_what_was_requested(true_topics: Sequence[Topic], view: Topic) -> Formula:
-    """[TGT-21] A view has the ranges, the policy and the version that its vnode once had."""
+    """[TGT-21] A view has the ranges, the policy and the version that its vnode once had.
+
+    `true_topics` are the topics that the step got as input, or that a vnode has validly changed.
+    The view must match one of them, or be the empty view of a topic that never existed.
+    """
     if any(view is topic for topic in true_topics):
         return True
     is_empty = not (view.logs or view.metadata.ranges or view.metadata.topics)
@@ -81,6 +90,7 @@ def require_closure(scene: Scene, may_send: Collection[type] = ()) -> None:
             scene.require(only_its_role_sends_it, message)
 
 
+# For each declared type, the other classes that may represent it during the proof.
 _STAND_INS: dict[type, tuple[type, ...]] = {
     int: (bool, Few),
     str: (int,),  # the name of a broker
@@ -102,6 +112,7 @@ def _member(hint: Hint, kind: type) -> Hint:
             kind is wanted
             or kind in _STAND_INS.get(wanted, ())
             or kind in map(type, listed_values(member))
+            # A name is a subclass of `str`. `Run` and `AnySet` are the symbolic tuples and sets.
             or issubclass(kind, {str: str, tuple: Run, frozenset: AnySet}.get(wanted, ()))
         ):
             return member
@@ -129,8 +140,10 @@ class _Walk:
             for part, its_hint in _parts(value, get_args(member)):
                 self.visit(part, its_hint, where)
 
-    def _visit_record(self, value: Any, kind: type) -> None:  # noqa: ANN401 - as above
+    def _visit_record(self, value: Any, kind: type) -> None:  # noqa: ANN401 - of any type
+        """Claim the invariant of a dataclass or named tuple, and visit its fields."""
         scene = self.scene
+        # An unchanged input needs no claim: the lemmas show that its invariant stays true.
         if id(value) in self.seen or id(value) in scene.given:
             return
         self.seen[id(value)] = value
@@ -146,13 +159,14 @@ class _Walk:
         elif kind is Proposal:
             scene.require(a_proposal_is_a_head_for_frontends, scene.history, value)
         hints = field_types(kind)
+        # The unchanged fields of a lazy input are valid already, and reading them would cost paths.
         for name in value.lazy_changes if type(value) is Lazy else hints:
             if kind is Proposal and name == "head":
                 continue  # the one segment that was never listed
             self.visit(getattr(value, name), hints[name], f"{kind.__name__}.{name}")
 
 
-def _parts(collection: Any, hints: tuple[Hint, ...]) -> Iterable[tuple[object, Hint]]:  # noqa: ANN401 - as above
+def _parts(collection: Any, hints: tuple[Hint, ...]) -> Iterable[tuple[object, Hint]]:  # noqa: ANN401 - of any type
     """Return the elements of a collection, or its keys and values, each with its type."""
     if isinstance(collection, Map):
         return (part for entry in collection.items() for part in zip(entry, hints, strict=True))

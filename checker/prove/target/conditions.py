@@ -1,4 +1,9 @@
-"""The conditions that the proof shows: each has a name, a clause and a sentence."""
+"""The conditions that the proof shows, each with a name, a rule id and a sentence for reports.
+
+A condition is written as a function that returns a formula. The first line of its docstring, such
+as "[TGT-25] A segment is sealed once", supplies the rule id and the sentence. Reports print that
+line, and ignore the rest of the docstring.
+"""
 
 import re
 from collections.abc import Callable
@@ -19,7 +24,7 @@ class Condition(NamedTuple):
 
 
 class Claim(NamedTuple):
-    """A condition for certain values."""
+    """A condition applied to particular values: a formula that Z3 has to prove."""
 
     condition: Condition
     formula: Formula
@@ -37,6 +42,7 @@ def claim(function: Callable[..., Formula], *values: object) -> Claim:
     return Claim(condition_of(function), function(*values))
 
 
+# For each kind of message, the rule that a report cites when the message's guarantee fails.
 _SENT_BY_CLAUSE = {
     "Append": "TGT-38",
     "Replicate": "TGT-6",

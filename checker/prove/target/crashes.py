@@ -1,6 +1,9 @@
-"""Tells a rule that crashes in some states, which the proof allows, from one that always does.
+"""Distinguishes a rule that crashes in some states from one that crashes in all of them.
 
-The proof says nothing of the code behind a rule that never returns, so it must not pass then.
+A failed assertion counts as a crash of the node, which changes nothing and is therefore safe. But
+if `store.append` raised on every path, all claims about appending would hold vacuously. So the
+proof tracks which functions have returned at least once, and does not pass if one only ever
+crashes.
 """
 
 from collections.abc import Callable, Iterator
@@ -46,6 +49,7 @@ class Returns:
         self.returned |= self._called - ended
         self.called |= self._called
         self._called.clear()
+        # Tracking stops at a function's first call. Track these again, since they may return later.
         for name in ended:
             self._track(name)
 
@@ -58,4 +62,5 @@ class Returns:
         return [name for name in names if name in self._functions]
 
     def _track(self, name: str) -> None:
+        """Patch a function so that its next call adds its name to `_called`."""
         self._undo[name] = track_call(self._functions[name], name, self._called)

@@ -1,4 +1,12 @@
-"""The reasons not to believe obligations that hold: code that they have not tried."""
+"""Safeguards: the reasons to report `unknown` although no claim was refuted.
+
+The proof says nothing about code that its small inputs never reach. For example, a branch for a
+fifth segment would pass without ever running. So the proof also requires branch coverage of the
+roles, no untested large constants, and no edit of a function that it replaces by a substitute.
+
+A *result* is the JSON of one obligation, from `proof.prove_obligation`. A *doubt* is a pair of a
+subject and an explanation, both for the report.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
@@ -13,13 +21,13 @@ from malachi_model.checker.prove.target.substitutes import edited_originals
 from malachi_model.reference import target
 
 MOST_BRANCHES = 5
-"""So many untaken branches are named."""
+"""The most untaken branches that a report names, to keep it short."""
 EVIDENCE = ("constants", "taken", "called", EXERCISED, "returned", "crashes")
 """The fields of a result that are no part of the report."""
 
 
 def doubts_of_uniformity(last: LastProof) -> list[tuple[str, str]]:
-    """Return the edits that may act otherwise beyond the bounds than within them."""
+    """Return a doubt for each edit that may treat large inputs differently from small ones."""
     found = [("beyond the bounds", why) for why in last.new_bounded_uses()]
     advice = (
         "the proof has tried this only on the small inputs that `prove -v` lists. If it treats all"
@@ -29,7 +37,7 @@ def doubts_of_uniformity(last: LastProof) -> list[tuple[str, str]]:
 
 
 def doubts_of_source(last: LastProof) -> list[tuple[str, str]]:
-    """Return why the results may be about no one version of the source, if that is so."""
+    """Return a doubt if a file was saved during the proof, which may then mix two versions."""
     saved = last.snapshot.changed_file()
     why = f"{saved} changed during the proof, so nothing is proved or recorded: run it again"
     return [] if saved is None else [("the source", why)]
@@ -52,14 +60,16 @@ def doubts(
     """
 
     def all_in(field: str) -> set[Any]:
+        """Return the union of one field over all results."""
         return {each for result in results for each in result.get(field, ())}
 
     yield from (("a replaced function", why) for why in edited_originals())
     for why in untested_constants(all_in("constants"), proved_before):
         yield "the bounds of the proof", why
     if any(result["unknown"] for result in results):
-        return  # which explains the untaken branches
+        return  # an obligation that stopped early leaves branches untaken anyway
     for result in results:
+        # The lemmas for other numbers of replicas cover only the functions that they name.
         if (counter := COUNTED_BY.get(result["step"])) and counter not in result["called"]:
             why = f"{result['step']} no longer calls {counter}: see checker/prove/target/quorums.py"
             yield "other numbers of replicas", why

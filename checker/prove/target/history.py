@@ -1,4 +1,20 @@
-"""Any history of a cluster, as unknown functions of segments and disks, and changes to it."""
+"""The history variables of an arbitrary cluster, as uninterpreted functions for the solver.
+
+The invariant speaks of all segments and disks, of which there may be any number. So each history
+variable is a function of which the solver knows nothing, except that equal arguments give equal
+results. For example, `seal_end(range, seq)` is a segment's sealed end. A tuple of such integer
+arguments is a *key*.
+
+A change is kept in a list and applied when the variable is read, as in the theory of arrays. After
+segment (0, 3) is sealed at 5, reading `seal_end(r, s)` gives the term "if (r, s) = (0, 3) then 5
+else seal_end(r, s)".
+
+The history does not locate every batch. It follows one *watched* request, whose id is an unknown (a
+Skolem constant). What is proved of that request holds for every request, without a quantifier.
+
+Records have no contents here. A record is identified by its origin, which is an offset of a segment
+or an index into a request's batch (see `records`).
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -59,6 +75,7 @@ class Origin(NamedTuple):
     offset: int
 
     def __bool__(self) -> bool:
+        """Explore both answers, because the real value may be empty or not."""
         return either_answer(f"the record at {self.offset} has a value")
 
 
@@ -67,36 +84,47 @@ _VALUES: dict[Key, Any] = {}
 
 
 def any_value(name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a formula
-    """Return the value of an unknown function. Those whose names begin with `is_` are formulas."""
-    written = (name, *[(it.parts, it.rest) if type(it) is Number else it for it in key])
-    if written not in _VALUES:
-        _VALUES[written] = (smt_call if name.startswith("is_") else integer_of)(name, *key)
-    return _VALUES[written]
+    """Return the term `name(*key)`. It is Boolean if `name` begins with `is_`, else an integer."""
+    # An unknown cannot be hashed, so the cache uses the linear expression that it consists of.
+    cache_key = (
+        name,
+        *[
+            (argument.parts, argument.rest) if type(argument) is Number else argument
+            for argument in key
+        ],
+    )
+    if cache_key not in _VALUES:
+        _VALUES[cache_key] = (smt_call if name.startswith("is_") else integer_of)(name, *key)
+    return _VALUES[cache_key]
 
 
 def key_of(segment_id: SegmentId) -> Key:
-    """Return the arguments by which the functions know a segment."""
+    """Return the key of a segment: its range's key and its own number."""
     return range_key(segment_id.range_id), segment_id.seq
 
 
 def limits_key(limits: RetentionPolicy) -> Key:
-    """Return the arguments by which the functions know limits: a flag and a value for each."""
+    """Return the key of retention limits: for age and size, whether it is set, and its value."""
     age, size = limits.max_age_ms, limits.max_bytes
     return (*((0, 0) if age is None else (1, age)), *((0, 0) if size is None else (1, size)))
 
 
 def range_key(range_id: RangeId) -> int:
-    """Return the integer by which the functions know a range. The other topic's are negative."""
+    """Return the key of a range: its number in the topic `NAME`, and negative in the other."""
     return range_id.seq if range_id.topic == NAME else -1 - range_id.seq
 
 
 def request_key(request: RequestId) -> Key:
-    """Return the arguments by which the functions know a request."""
+    """Return the key of a request: its client as an integer, and its number."""
     return code_of(request.client), request.number
 
 
 def batch_size(piece: Piece) -> int:
-    """Return how many bytes a part of a request's batch takes."""
+    """Return how many bytes a part of a request's batch takes.
+
+    `batch_bytes(request, n)` stands for the size of the batch's first n records, so the sizes of
+    adjacent pieces add up.
+    """
     assert isinstance(piece.source, RequestId)
     key, end = request_key(piece.source), piece.first + piece.length
     return integer_of("batch_bytes", *key, end) - integer_of("batch_bytes", *key, piece.first)
@@ -104,7 +132,7 @@ def batch_size(piece: Piece) -> int:
 
 @dataclass(frozen=True)
 class AnyHistory(History):
-    """Any history, followed by some changes."""
+    """An arbitrary history (`base`), and the changes that the current step has made to it."""
 
     settings: Settings
     known: Sequence[SegmentId] = ()
@@ -112,7 +140,7 @@ class AnyHistory(History):
     sources: Callable[[], Sequence[RangeId]] = tuple
     """Returns the ranges that the consume of the current obligation reads."""
     given: Mapping[int, tuple[object, Owner]] = field(default_factory=dict)
-    """See `Scene.give`."""
+    """The inputs whose invariant is assumed, by `id`, each with its owner: see `Scene.give`."""
     parts: Sequence[RequestId] = ()
     """The parts of batches that the current obligation has named so far."""
     base: Callable[..., Any] = any_value
@@ -120,7 +148,7 @@ class AnyHistory(History):
     write: Write | None = None
 
     def value(self, name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a formula
-        """Return the value of one of the functions."""
+        """Return a history variable at a key. The latest change at an equal key wins."""
         found = self.base(name, *key)
         for change in self.changes:
             if change.name == name:
@@ -137,7 +165,7 @@ class AnyHistory(History):
         return id(value) in self.given and self.given[id(value)][1] == owner
 
     def range(self, range_id: RangeId) -> RangeHistory:
-        """Return how far the segments of a range have come."""
+        """Return how many segments of a range are opened, expired, and requested for removal."""
         key = range_key(range_id)
         return RangeHistory(*(self.value(name, key) for name in RangeHistory._fields))
 
@@ -150,7 +178,10 @@ class AnyHistory(History):
         return AnySegment(self, segment_id)
 
     def some_segments(self, range_id: RangeId) -> Iterator[SegmentHistory]:
-        """Yield the named segments of a range. If one of them has a property, a segment has it."""
+        """Yield the segments of a range that this path has named.
+
+        They are the candidate witnesses for a claim of the form "some segment has this property".
+        """
         return (self.segment(each) for each in tuple(self.known) if each.range_id == range_id)
 
     def is_lost(self, disk: Disk) -> Formula:
@@ -168,6 +199,7 @@ class AnyHistory(History):
 
     def is_batch_of(self, request: RequestId, records: tuple[Record, ...]) -> Formula:
         """Whether these are all records of a request, and at least one."""
+        # A batch is either a short tuple of single records, or one piece of unknown length.
         if type(records) is tuple:
             return bool(records) and self._consists_of(request, [*map(_origin_of, records)])
         pieces = pieces_of(records, Records) or ()
@@ -178,14 +210,18 @@ class AnyHistory(History):
         return all_of(_is_same_request(source, request), is_whole, ascending(1, count))
 
     def some_parts(self, batch: RequestId) -> Sequence[RequestId]:  # noqa: ARG002 - `is_part` tells them apart
-        """Return the named parts. If one of them has a property, a part has it."""
+        """Return the parts of batches that this path has named, as candidate witnesses."""
         return self.parts
 
     def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> Formula:
-        """Whether the records of one id are those that another has at some places."""
+        """Whether the records of `part` are those that `batch` has at the indexes `places`."""
         return self._consists_of(part, [Origin(batch, place) for place in places])
 
     def _consists_of(self, request: RequestId, origins: Sequence[Origin | None]) -> Formula:
+        """Whether a request's records are exactly the ones with these origins, in order.
+
+        `record(request, n)` stands for the contents of a request's record at index n.
+        """
         claims = [equal(self.count_of(request), len(origins))]
         for place, origin in enumerate(origins):
             if origin is None or not isinstance(origin.source, RequestId):
@@ -208,12 +244,17 @@ class AnyHistory(History):
 
 
 class AnySegment(SegmentHistory):
-    """A segment of any history. The functions count from its start, which is set when it opens."""
+    """The history variables of one segment.
+
+    The lengths are stored relative to the segment's start, so that opening a segment at some offset
+    also makes all its empty copies end there.
+    """
 
     def __init__(self, history: AnyHistory, segment_id: SegmentId) -> None:
         self.history, self.id, self.key = history, segment_id, key_of(segment_id)
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - an integer or a formula
+        """Read a history variable that has only the segment as its key, and cache it."""
         if name not in {"start", "moves", "is_sealed", "seal_end", "sealed_at"}:
             raise AttributeError(name)
         vars(self)[name] = value = self.history.value(name, *self.key)
@@ -225,21 +266,22 @@ class AnySegment(SegmentHistory):
         return self.history.range(self.id.range_id)
 
     @cached_property
-    def written(self) -> int:  # type: ignore[override] # as above
+    def written(self) -> int:  # type: ignore[override] # computed on demand
         """The end of what the primary has written."""
         return self.start + int_of(self.history.value("written", *self.key))
 
     @cached_property
-    def first(self) -> tuple[Disk, ...]:  # type: ignore[override] # as above
+    def first(self) -> tuple[Disk, ...]:  # type: ignore[override] # computed on demand
         """The replicas with which it was opened."""
         return self._replicas("first")
 
     @cached_property
-    def listed(self) -> tuple[Disk, ...]:  # type: ignore[override] # as above
+    def listed(self) -> tuple[Disk, ...]:  # type: ignore[override] # computed on demand
         """The replicas that it has now."""
         return self._replicas("listed")
 
     def _replicas(self, which: str) -> tuple[Disk, ...]:
+        """Return the original ("first") or the current ("listed") replica set."""
         value, key = self.history.value, self.key
         return tuple(
             Disk(value(f"{which}_broker", *key, place), value(f"{which}_disk", *key, place))
@@ -269,8 +311,11 @@ class AnySegment(SegmentHistory):
         is_placed, low, high = self.watched
         return any_of(negation(is_placed), ascending(end, low), ascending(high, end))
 
-    def place_of(self, request: RequestId) -> tuple[Formula, int]:  # noqa: ARG002 - see below
-        """Return the place of the watched batch. A guarantee asks whether it is this request's."""
+    def place_of(self, request: RequestId) -> tuple[Formula, int]:  # noqa: ARG002 - only one is watched
+        """Return whether the watched batch is written here, and its first offset.
+
+        The result applies to `request` only if that is the watched one, which the caller checks.
+        """
         return self.watched[:2]
 
     def contains(self, span: Span) -> Formula:
@@ -278,6 +323,8 @@ class AnySegment(SegmentHistory):
         records, requests = pieces_of(span.records, Records), pieces_of(span.requests, Requests)
         if records is None or requests is None:
             return False
+        # A span has two parallel sequences: its records, and the request of each record. Both must
+        # match the segment, and both must end at the same offset.
         claims, ends = [], []
         for pieces in (records, requests):
             offset = span.start
@@ -289,6 +336,7 @@ class AnySegment(SegmentHistory):
 
     def contains_record(self, record: Record) -> Formula:
         """Whether a record was read at the offset that it names, and is otherwise unchanged."""
+        # A store serves a record by filling in its offset. Any other change falsifies it.
         read: Any = record
         if type(read) is not Lazy or read.lazy_changes.keys() != {"offset"}:
             return False
@@ -298,10 +346,12 @@ class AnySegment(SegmentHistory):
         return self._has_at(Piece(origin.source, origin.offset, 1), int_of(record.offset))
 
     def _has_at(self, piece: Piece, offset: int) -> Formula:
+        """Whether the primary wrote the records of `piece` into this segment at `offset`."""
         is_written = ascending(self.start, offset, offset + piece.length, self.written)
         if isinstance(piece.source, SegmentId):
             is_here = all_of(all_equal(key_of(piece.source), self.key), equal(piece.first, offset))
             return all_of(is_here, is_written)
+        # Records that come straight from a request are in the segment only if this step wrote them.
         write = self.history.write
         if write is None:
             return False
@@ -318,7 +368,7 @@ def _origin_of(record: Any) -> Origin | None:  # noqa: ANN401 - whatever a role 
 
 def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`
     """Tell the type checker that a value of a function is an integer."""
-    return value  # type: ignore[no-any-return]
+    return value  # type: ignore[no-any-return] # the caller knows which variable it has read
 
 
 def _is_same_request(one: RequestId, other: RequestId) -> Formula:

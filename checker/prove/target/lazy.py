@@ -1,4 +1,14 @@
-"""Values whose parts are chosen only when a step reads them, so that no other part costs paths."""
+"""Lazy initialisation: the fields of an input are chosen only when a step first reads them.
+
+Each choice multiplies the number of execution paths. A state with ten optional fields has 1,024
+shapes, but a step that reads two of those fields needs only four paths. This loses nothing, because
+a step cannot depend on a field that it never reads.
+
+The checks after the step must not read the other fields either. So `lazy_replace` keeps its changes
+apart from the original fields, and `is_kept` and `changed_fields` look only at the changes.
+
+The module also has `AnySet`, a set whose members are chosen lazily, and `Few`, the result of `len`.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
@@ -37,6 +47,7 @@ class Lazy:
     __class__ = property(lambda self: self.lazy_kind)  # what isinstance and match answer by
 
     def __getattr__(self, name: str) -> object:
+        """Choose a field on its first use, or else find a method or property of the real class."""
         if name in self.lazy_makers:
             if name not in self.lazy_drawn:
                 self.lazy_drawn[name] = self.lazy_makers[name]()
@@ -49,13 +60,14 @@ class Lazy:
         raise AttributeError(f"{self.lazy_kind.__name__} has no attribute {name}")
 
     def __eq__(self, other: object) -> bool:
+        """Compare all fields in one formula, and branch once on its result."""
         return integer_if(_sameness(self, other), 1, 0) == 1  # two paths, not one for each field
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one case for each kind
-    """Return the formula that two values are equal."""
+    """Return the formula that two values are equal, without branching where that is possible."""
     if one is other:
         return True
     if type(one) is Lazy:
@@ -63,6 +75,7 @@ def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one c
             return False
         parts: list[Formula] = []
         for name in (each.name for each in fields(one.lazy_kind) if each.compare):
+            # Reading a field costs paths, so skip it if the result is known or the field is shared.
             if False not in parts and not is_kept(one, other, name):
                 parts.append(_sameness(getattr(one, name), getattr(other, name)))
         return all_of(*parts)
@@ -97,13 +110,13 @@ def settled(value: Value) -> Value:
 
 
 def is_copy_of(before: object, after: object) -> bool:
-    """Whether two values are lazy, and differ only by their changes."""
+    """Whether both values are the same lazy value, apart from changes by `lazy_replace`."""
     return type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn
 
 
 def is_kept(before: object, after: object, field: str) -> bool:
     """Whether a field is the very same in two values. An unchanged lazy one stays unread."""
-    if type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn:  # noqa: SIM102 - two questions
+    if type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn:  # noqa: SIM102 - one condition would be too long to read
         if field not in before.lazy_changes and field not in after.lazy_changes:
             return True
     return getattr(before, field) is getattr(after, field)
@@ -130,8 +143,10 @@ class AnySet(AbstractSet[object]):
         self.name, self.brokers, self.others = name, brokers, others
 
     def __contains__(self, broker: object) -> bool:
+        """Choose whether a broker is a member, unless a union (`others`) has added it."""
         if any(broker in other for other in self.others):
             return True
+        # `broker` may be an unknown. The choice is named after the concrete broker that it equals.
         plain = next((each for each in self.brokers if each == broker), None)
         return plain is not None and either_answer(f"{self.name} has b{plain}")
 
@@ -156,7 +171,10 @@ class _Reachable(int):
 
 
 def reachable_length(length: int) -> int:
-    """Mark a length that is within the bounds, such as the number of replicas."""
+    """Mark a length that the proof's collections do reach, such as the number of replicas.
+
+    `Few` then compares with it exactly, even if it exceeds `FEW`.
+    """
     return _Reachable(length) if length > FEW else length
 
 
@@ -164,9 +182,13 @@ class Few(int):
     """The length of a collection that the proof keeps short, although it can be long.
 
     A comparison with a larger constant is explored with both results.
+
+    For example, `len(segments) > 100` would be false on every path, and the code behind it would go
+    unchecked. With `Few`, that comparison is also true on some paths.
     """
 
     def _is_past(self, other: object) -> bool:
+        """Choose whether the real collection is longer than `other`, a limit beyond the bounds."""
         if type(other) is not int or other <= max(FEW, int(self)):
             return False
         return either_answer(f"a collection has more than {other} entries")

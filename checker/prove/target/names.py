@@ -1,4 +1,11 @@
-"""The names that the proof uses, and strings of which it knows nothing."""
+"""The names that the proof uses, and symbolic strings.
+
+The roles should treat all names alike, so by symmetry one topic name can stand for all (`Name`).
+Where it matters whether two strings are equal, as with clients, a string is an unknown integer
+(`AnyString`). A concrete string gets a negative integer that encodes its bytes (`code_of`), so the
+solver can compare both kinds. A role that depends on the letters of a name gets either answer, or
+raises `NotSymbolicError`, which leaves the proof undecided.
+"""
 
 from collections.abc import Collection
 from functools import total_ordering
@@ -16,6 +23,7 @@ class Name(str):
     __slots__ = ()
 
     def __getattribute__(self, method: str) -> object:
+        """Explore both answers for a prefix or suffix, and refuse most other string methods."""
         if method in {"startswith", "endswith"}:
             return lambda part: either_answer(f"{self} {method} {part}")
         if method.startswith("_") or method == "encode" or not hasattr(str, method):
@@ -47,6 +55,7 @@ class AnyString:
         return self.code < code_of(other)
 
     def __hash__(self) -> int:
+        """Branch on which of `keys` this equals, and hash like it, so that a lookup finds it."""
         return next((hash(key) for key in self.keys if self == key), 0)
 
     def __bool__(self) -> bool:
@@ -62,6 +71,7 @@ def code_of(name: Any) -> int:  # noqa: ANN401 - a string, bytes, or a broker
         return name.code
     if isinstance(name, int):
         return name
+    # The leading byte keeps strings apart that differ only in leading zero bytes.
     return -int.from_bytes(b"\1" + (name if isinstance(name, bytes) else name.encode()))
 
 
@@ -87,6 +97,7 @@ WIDER_TOKENS = [
     for places in permutations((0, HASHES[OTHER], *TOKENS.values()), 3)
 ]
 """Among these are arcs that wrap, that end at a topic, and that have both topics or none."""
+# A keyspace of four positions is the smallest in which a range can be split twice.
 BITS = 2
 KEYS = (None, b"0")
 """A key in each half of a topic's keyspace."""

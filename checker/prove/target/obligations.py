@@ -1,4 +1,8 @@
-"""The obligations of the proof. They come from the types: one for each role and kind of event."""
+"""The obligations of the proof: the lemmas, and one for each role and kind of event.
+
+The kinds of event are read from the annotation of each role's `step`, so a new message gets an
+obligation, such as "a store gets Append", without a change here.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -52,6 +56,8 @@ def obligations() -> dict[str, Obligation]:
 def _take_step_in_any_case(
     name: str, take_step: Callable[..., None], kind: type, scene: Scene
 ) -> None:
+    """Choose one of the obligation's cases (see `narrowing`), and take the step."""
+    # A sample with wider bounds already has its one case, which varies everything.
     if not scene.case.is_wide:
         scene.case = scene.pick("the case", *CASES.get(name, (ANY,)))
     take_step(scene, kind)

@@ -1,6 +1,7 @@
-"""The lemma on pacing: whatever is under way, it only holds messages back.
+"""The lemma that the pacing of healing only holds messages back, and never invents one.
 
-So the tick of a coordinator is proved with no transfer under way.
+The network may lose any message anyway, so holding one back is always safe. The coordinator's tick
+therefore needs to be proved only with no transfer in progress, which saves many paths.
 """
 
 from collections.abc import Sequence
@@ -22,13 +23,18 @@ def pacing_only_holds_messages_back(wanted: Sequence[Send], leaving: Sequence[Se
 
 
 def pace_healing(scene: Scene) -> None:
-    """Pace a tail from two sources, with up to two transfers under way to its broker."""
+    """Run `pace` on two `SendTail` messages, and claim that it lets out no other message.
+
+    Both ask for the same segment to be copied to the spare broker, from different sources. Up to
+    two transfers to that broker are already in progress.
+    """
     *sources, to = scene.brokers
     segment = listings.segment(scene)
     ids = segment.id, listings.segment_id(scene, "other segment")
     scene.draw.assume(lambda: ids[0].range_id != ids[1].range_id)
 
     def about_some(kind: type, name: str) -> Map[SegmentId, object]:
+        """Return a map with an arbitrary `kind` for any subset of the two segments."""
         chosen = [
             (f"{name} {n}", it) for n, it in enumerate(ids) if scene.may(f"{name} {n} exists")
         ]

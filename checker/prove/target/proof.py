@@ -1,4 +1,15 @@
-"""Runs one obligation on all its execution paths, and asks Z3 whether each keeps its claims."""
+"""Runs one obligation on all its execution paths, and asks Z3 whether each keeps its claims.
+
+This is symbolic execution. The explorer calls the obligation again for each path, and the path's
+`Scene` collects assumptions and claims. The path is proved if no values satisfy its assumptions and
+branch conditions while they falsify a claim. For example, from the assumption `end <= confirmed`
+and the branch `offset < end`, the claim `offset < confirmed` follows for all integers.
+
+The explorer does not know the invariant, so it also follows paths that no valid state takes. Their
+claims hold vacuously. Therefore a path counts as evidence (that a branch is covered, or that a rule
+raises an error) only after Z3 has found it *possible*, that is, consistent with the invariant. An
+obligation without any possible path is `unknown`, and not proved.
+"""
 
 import time
 from collections import Counter
@@ -90,7 +101,7 @@ def _is_crash(outcome: Outcome) -> bool:
 
 
 def _may_come_from_a_stand_in(error: Exception) -> bool:
-    """Whether a rule may have raised only because its values are not the real ones."""
+    """Whether a rule may have raised only because it got symbolic values."""
     is_of_type = isinstance(error, NotSymbolicError | TypeError | AttributeError)
     return is_of_type and str(error) != NO_RESULT
 
@@ -98,6 +109,8 @@ def _may_come_from_a_stand_in(error: Exception) -> bool:
 def _facts(path: CodePath[Outcome]) -> dict[str, None]:
     """Return what a path assumes and has decided, as an ordered set of SMT-LIB texts."""
     scene = path.outcome.scene
+    # Each assumption of the explorer is an OR of ANDs. Hints are left out, because they are claims
+    # that have to be proved.
     narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     facts = (
         *scene.assumed,
@@ -108,6 +121,7 @@ def _facts(path: CodePath[Outcome]) -> dict[str, None]:
 
 
 def _texts(formulas: Iterable[Formula]) -> dict[str, None]:
+    """Return formulas as an ordered set of SMT-LIB texts, without those that are plainly true."""
     return dict.fromkeys(smtlib(each) for each in formulas if each is not True)
 
 
@@ -141,6 +155,8 @@ class _Results:
         conditions = dict.fromkeys(each.condition for each in scene.claims)
         self.paths.update(conditions.keys())
         is_uncovered = scene.uncovered is not None and self.unknown is None
+        # Asking whether the path is possible costs a query, so ask only if the path would add a
+        # condition or a branch to the evidence, or has a result that the inputs do not cover.
         is_news = is_uncovered or not (conditions.keys() <= self.possible and taken <= self.taken)
         if is_news and self._is_possible(facts, scene):
             self.possible.update(conditions)
@@ -163,23 +179,32 @@ class _Results:
             self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
 
     def add_sample(self, path: CodePath[Outcome], taken: set[str], sampler: Sampler) -> None:
-        """Check the claims of a drawn path. Its branches guide the sampler, and prove nothing."""
+        """Check the claims of a sampled path. Its branches only guide the sampler."""
 
         def may_be_possible() -> bool:
             return self.solver.counterexample(_facts(path), [False]) is not None
 
         claimed = {each.condition for each in path.outcome.scene.claims}
-        self.possible |= claimed  # only a proof has to show that
+        self.possible |= claimed  # a sample need not show that its paths are possible
         self.add(path, set())
         sampler.note(taken, sorted(each.name for each in claimed), may_be_possible)
 
     def _add_crash(self, path: CodePath[Outcome], error: Exception) -> None:
+        """Record a crash against the innermost function, if that has never returned so far.
+
+        A crash is allowed in itself. But a function that crashes on every path is reported later.
+        """
         for name in self.returns.ended_by(error)[-1:]:
             is_new = name not in self.returns.returned and name not in self.crashes
             if is_new and self._is_possible(_facts(path), path.outcome.scene):
                 self.crashes[name] = as_rule_error(error) or RuleError(f"{name} raises {error!r}")
 
     def _add_error(self, path: CodePath[Outcome], error: Exception) -> None:
+        """Record an exception that is no crash of the node, if a valid state can cause it.
+
+        It is either a bug of a rule (`broken_rule`) or a limit of the prover (`unknown`). Only the
+        first of each kind is kept.
+        """
         rule = None if isinstance(error, UncoveredError) else as_rule_error(error)
         is_of_rule = rule is not None and not _may_come_from_a_stand_in(error)
         is_new = (self.broken_rule if is_of_rule else self.unknown) is None
@@ -193,11 +218,16 @@ class _Results:
             self.unknown = f"the step cannot run on unknown values: {rule or error}"
 
     def _is_possible(self, facts: dict[str, None], scene: Scene) -> bool:
+        """Whether some state satisfies both the facts of a path and the invariant.
+
+        A counterexample to the claim `False` is any solution of the facts.
+        """
         return self.solver.counterexample(facts | _texts(scene.invariant()), [False]) is not None
 
     def as_json(self, condition: Condition, seconds_each: float) -> Plain:
         """Return the result for one condition."""
         refuted = self.refuted.get(condition)
+        # The exploration stops at the first counterexample, so the other conditions are undecided.
         unknown = self.unknown or (self.refuted and "the step breaks another condition") or None
         return {
             "law": condition.name,
@@ -226,6 +256,7 @@ def prove_obligation(
     obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES, sampler)
     returns = Returns()
     results = _Results(name, ClaimSolver(timeout, hear, Z3_OPTIONS), returns)
+    # `judging` is the time spent on checking claims. A shape is one combination of choices.
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
     with (

@@ -1,6 +1,8 @@
-"""Lemmas on the functions that count a majority, for other numbers of replicas than the proof's.
+"""Lemmas on the functions that count a majority, for each number of replicas in `QUORUM_SIZES`.
 
-With three replicas, "the primary and one more" and "all but one" are majorities too.
+The main proof uses three replicas by default. With three, the wrong rules "the primary and one
+more" and "all but one" happen to be majorities too. With five replicas the first is not, and with
+two the second is not. So the two counting functions are proved separately for several sizes.
 """
 
 from collections.abc import Callable, Mapping
@@ -30,6 +32,7 @@ def a_majority_reaches_the_committed_end(ends: list[int], committed: int) -> For
 
 
 def _count_fences(scene: Scene) -> None:
+    """Claim that `is_agreed` accepts an end only if majorities of fence replies support it."""
     scene.set_replicas(scene.pick("replicas", *QUORUM_SIZES))
     heard, end = arbitrary.closing(scene, "closing"), scene.integer("end")
     if scene.call(closing.is_agreed, closing=heard, end=end):
@@ -37,6 +40,7 @@ def _count_fences(scene: Scene) -> None:
 
 
 def _count_confirmations(scene: Scene) -> None:
+    """Claim that a majority has reached the high-water mark that `committed_end` returns."""
     scene.set_replicas(scene.pick("replicas", *QUORUM_SIZES))
     head = listings.head(scene)
     primary, *followers = head.replicas
@@ -44,6 +48,7 @@ def _count_confirmations(scene: Scene) -> None:
     assert copy is not None
     lead = store_steps.any_lead(scene, SUBJECT, None)
     committed = scene.call(store.committed_end, segment=head, copy=copy, lead=lead)
+    # A follower that has confirmed nothing counts as being at the segment's start.
     ends = [end_of(copy.span), *(lead.held.get(disk, head.start) for disk in followers)]
     scene.require(a_majority_reaches_the_committed_end, ends, committed)
 

@@ -1,6 +1,15 @@
-"""Any number of records as one value, on which the real `Span` runs.
+"""Sequences of records of unknown length, on which the real `Span` can run.
 
-A record is known by where it comes from: an offset of a segment, or a place in a request's batch.
+A copy may hold any number of records, so the proof cannot list them. But the roles only slice,
+join, count and measure records. So a sequence is represented by a few *pieces*, each of which says
+where its records come from: a range of offsets of a segment, or of indexes into a request's batch.
+Slicing and joining are then arithmetic on the bounds of the pieces, which may be unknowns.
+
+For example, a copy with five records is `Piece(segment, 0, 5)`. Appending a batch of two adds
+`Piece(request, 0, 2)`. Slicing the result with `[3:6]` gives `Piece(segment, 3, 2)` followed by
+`Piece(request, 0, 1)`.
+
+An operation that pieces cannot express raises `NotSymbolicError`, and leaves the proof undecided.
 """
 
 from collections.abc import Iterator
@@ -66,6 +75,7 @@ class Run(SymbolicLength):
         return self.size > 0
 
     def __add__(self, other: object) -> "Run":
+        """Concatenate, and merge adjacent pieces, because each piece costs paths in a slice."""
         pieces = list(self.pieces)
         for piece in self._known_pieces(other):
             if pieces and _continues(pieces[-1], piece):
@@ -78,12 +88,14 @@ class Run(SymbolicLength):
         return type(self)(self.contents, *self._known_pieces(other)) + self
 
     def _known_pieces(self, other: object) -> tuple[Piece, ...]:
+        """Return the pieces of the other operand of `+`, which must be a like run or `()`."""
         pieces = pieces_of(other, type(self))
         if pieces is None:
             raise NotSymbolicError("records of the log are joined with others")
         return pieces
 
     def __getitem__(self, part: slice | int) -> Any:  # noqa: ANN401 - as for a tuple
+        """Return a slice, or for an index a `Chunk` of one record."""
         if not isinstance(part, slice):
             if len(self.pieces) != 1 or not isinstance(self, Records):
                 raise NotSymbolicError("a log is indexed by something other than a slice")
@@ -97,6 +109,7 @@ class Run(SymbolicLength):
         high = high if high >= low else low  # noqa: FURB136 - `max` would branch on equality too
         pieces = []
         for piece in self.pieces:
+            # `low` and `high` are relative to this piece. A piece that is surely empty is dropped.
             first, last = _within(low, piece.length), _within(high, piece.length)
             if is_symbolic(last - first) or last != first:
                 pieces.append(Piece(piece.source, piece.first + first, last - first))
@@ -104,11 +117,13 @@ class Run(SymbolicLength):
         return type(self)(self.contents, *pieces)
 
     def _from_start(self, index: int | None, default: int) -> int:
+        """Resolve a missing or negative index as Python does for a tuple."""
         if index is None:
             return default
         return index if index >= 0 else index + self.size
 
     def __eq__(self, other: object) -> bool:
+        """Allow only the comparison with itself, because the contents of records are unknown."""
         if other is not self:
             raise NotSymbolicError("records are compared by their values")
         return True
@@ -123,6 +138,7 @@ class Records(Run):
         return (Chunk(self.contents, piece) for piece in self._turns())
 
     def _turns(self) -> Iterator[Piece]:
+        """Yield the pieces that a loop visits, one in each iteration."""
         return (turn for piece in self.pieces for turn in self.contents.turns_of(piece))
 
     def enumerated(self, start: int) -> Iterator[tuple[int, Record]]:
@@ -151,6 +167,7 @@ class Requests(Run):
         return found
 
     def _find(self, request: RequestId) -> int | None:
+        """Return the index of a request's first record in the whole sequence, or None."""
         before = 0
         for piece in self.pieces:
             place = self.contents.find(piece, request)
@@ -174,7 +191,7 @@ def _continues(one: Piece, other: Piece) -> bool:
 
 
 def _within(index: int, length: int) -> int:
-    """Return the nearest integer from 0 to `length`. Bounds that are known cost no branch."""
+    """Clamp an index to the range from 0 to `length`."""
     if index >= 0:
-        return index if index <= length else length  # noqa: FURB136 - as above
+        return index if index <= length else length  # noqa: FURB136 - `min` would branch on equality too
     return 0

@@ -1,6 +1,13 @@
-"""Any value of a type, from its annotations.
+"""Generates an arbitrary value of a type from its annotations, as Hypothesis's `from_type` does.
 
-`arbitrary` and `listings` add the types that have an invariant or need a stand-in.
+The choices are explored exhaustively, and not drawn at random. An integer becomes an unknown, and a
+union, an enum or the length of a collection becomes a choice among paths. For example, `tuple[int,
+...] | None` gives four paths: None, `()`, `(a,)` and `(a, b)`, with unknowns a and b. So a new
+field of a message or a role is covered without a change to the prover.
+
+A caller may *narrow* a field, which means to supply its value, only if `narrowing.FIELDS` lists the
+field with its current type. Other modules register generators with `@makes`, for the types that
+have an invariant or need a symbolic representation.
 """
 
 import sys
@@ -93,6 +100,7 @@ def any_of_type(scene: Chooser, hint: Hint, name: str) -> Any:  # noqa: ANN401, 
 
 
 def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
+    """Return any map, tuple or frozenset within the size limits of the current case."""
     kind, parts = origin_of(hint), get_args(hint)
     if kind is Map:
         count = scene.pick(f"the entries of {name}", *range(most_entries(scene.case) + 1))
@@ -104,6 +112,7 @@ def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
             f"the proof cannot choose every {getattr(hint, '__name__', hint)} for {name}:"
             " use int, bool, str, an enum, a dataclass, a tuple, a frozenset or a Map"
         )
+    # `tuple[X, Y]` has a fixed length. For `tuple[X, ...]` and sets, the length is a choice.
     if kind is frozenset or ... in parts:
         parts = parts[:1] * scene.pick(f"the length of {name}", *range(scene.case.elements + 1))
     return kind(any_of_type(scene, part, f"{name}.{place}") for place, part in enumerate(parts))
@@ -141,6 +150,11 @@ def build(
 
 @cache
 def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]]:
+    """Return the name and type of each field that is not narrowed.
+
+    Raises UncoveredError if `narrowing.FIELDS` does not list a narrowed field with its current
+    type, because the supplied values might then miss some of the real ones.
+    """
     hints = field_types(kind)
     for name in narrowed:
         if name not in hints or hints[name] != _NARROWED.get((kind, name)):
@@ -153,6 +167,7 @@ def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]
 
 @cache
 def _fixed_fields(kind: type, varies: Varies) -> dict[str, object]:
+    """Return the fields of a class that stay empty because the case does not vary them."""
     fixed = (kinds.get(kind, {}) for aspect, kinds in FIXED.items() if aspect not in varies)
     return {
         name: value for some in fixed for name, value in some.items() if name in field_types(kind)
@@ -168,7 +183,7 @@ def _can_be_lazy(kind: type) -> bool:
 
 
 def special_methods(kind: type) -> list[FunctionType]:
-    """Return the methods such as `__eq__` that somebody has written for a class."""
+    """Return the hand-written methods such as `__eq__` of a class, without generated ones."""
     return [
         method
         for base in kind.__mro__
@@ -224,10 +239,12 @@ def alternatives(hint: Hint) -> tuple[Hint, ...]:
 
 
 def _is_imported(kind: type) -> bool:
+    """Whether a class is the one that its module currently has under its name."""
     return getattr(sys.modules.get(kind.__module__), kind.__name__, None) is kind
 
 
 def _refusals(base: type) -> tuple[type, ...]:
+    """Return all direct and indirect subclasses of `base` that are in use."""
     # A dataclass with slots is made twice, and a loaded copy of the rules makes it once more. Only
     # the class that the imported module has under that name is in use.
     subclasses: list[type] = base.__subclasses__()

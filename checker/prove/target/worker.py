@@ -1,4 +1,8 @@
-"""A process that proves the obligations named on its standard input, for `proof_run`."""
+"""A process that proves the obligations named on its standard input, for `proof_run`.
+
+The first command-line argument has the options as JSON. Each input line names an obligation, a
+sample with wider bounds, or the large runs.
+"""
 
 import json
 import signal
@@ -30,6 +34,7 @@ def main() -> None:
     roles = defect.roles if defect else Roles()
     last_proof = cache(LastProof)
     for name in map(str.strip, sys.stdin):
+        # With `--smtlib`, each query to the solver is also written to a file.
         hear = None if folder is None else QueryWriter(Path(folder), name).write_query
         try:
             if name == LARGE_RUNS:
