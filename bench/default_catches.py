@@ -176,9 +176,9 @@ def kept_parts(bug: Bug) -> Iterator[Part]:
     yield from _searches(bug, own)
     yield from runs(range(FIRST_SEEDS))
     yield from _searches(bug, small)
-    yield from runs(range(FIRST_SEEDS, most))
     if bug.defect is None:
         yield "the edit-guided runs", partial(_breaks_near_edit, bug.protocols)
+    yield from runs(range(FIRST_SEEDS, most))
     yield from _searches(bug, (it for it in scopes if it not in own and it not in small))
 
 
