@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
 
-RUNS = {Level.QUICK: 200, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+RUNS = {Level.QUICK: 120, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
 documented one. Further runs find little in rules that have not changed, so the default has few
 and leaves the rest to the edit-guided runs: see `bench/default_catches.py`."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
-GUIDED_FACTOR, ENOUGH_GUIDED = 4, 800
+GUIDED_FACTOR, ENOUGH_GUIDED = 7, 800
 """After an edit, the documented and the repaired protocol each get so many edit-guided runs for
 each fixed run, until they have enough."""
 

@@ -1,13 +1,10 @@
-"""The random runs of `check` catch the blind defects that need a rare state."""
+"""`check` and the random runs catch the blind defects that need a rare state."""
 
 import pytest
 
 from bench.blind_defects import DEFECTS, broken_invariant, text_with
 from bench.checkouts import ROOT, Checkout
-from malachi_model.checker.commands.core.protocols import RUNS
-from malachi_model.checker.model.scopes.scope_types import Level
 
-DEFAULT_RUNS = str(RUNS[Level.QUICK])  # read before a fixture sets it to 0
 BY_NAME = {each["name"]: each for each in DEFECTS}
 RARE = (
     "whole-copy-by-length",
@@ -23,11 +20,20 @@ OF_DOCUMENTED_RUNS = (
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", RARE)
-def test_the_default_runs_catch_the_defect(name, tmp_path):
+def test_the_default_check_catches_the_defect(name, tmp_path):
     defect, copy = BY_NAME[name], Checkout(tmp_path)
 
     with copy.edited(defect["file"], text_with(defect, ROOT)):
-        found = broken_invariant(copy, "simulate", "--repaired", "--walks", DEFAULT_RUNS)
+        assert broken_invariant(copy, "check", "-x", "--repaired")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", RARE)
+def test_the_first_runs_of_the_repaired_protocol_catch_the_defect(name, tmp_path):
+    defect, copy = BY_NAME[name], Checkout(tmp_path)
+
+    with copy.edited(defect["file"], text_with(defect, ROOT)):
+        found = broken_invariant(copy, "simulate", "--repaired", "--walks", "850")
 
     assert " in seed " in found
     unedited = copy.run("simulate", "--repaired", "--walks", "1", "--seed", found.split()[-1])
