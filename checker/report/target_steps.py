@@ -23,6 +23,7 @@ from malachi_model.checker.model.network.actions import (
     MessageId,
     SetClock,
 )
+from malachi_model.checker.model.network.harms import cursor_text, offsets_text
 from malachi_model.checker.model.network.nodes import Node, crashed
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.service import Serve
@@ -122,7 +123,7 @@ def facts_of(node: Node | None) -> dict[str, str]:
     facts: dict[str, str] = {}
     if isinstance(node, Store):
         for key, copy in sorted(node.copies.items()):
-            held = f"{wording.offsets_text(copy.span.start, copy.span.end)} of {segment_name(key)}"
+            held = f"{offsets_text(copy.span.start, copy.span.end)} of {segment_name(key)}"
             status = "" if copy.status is m.Status.OPEN else f" ({copy.status.value})"
             facts[f"a copy of {segment_name(key)}"] = f"has {held}{status}"
     if isinstance(node, Vnode):
@@ -154,7 +155,7 @@ def _listed_facts(entry: m.Entry) -> Iterator[tuple[str, str]]:
             )
     for (group, range_id), cursor in sorted(entry.positions.items()):
         whose = f"of the group {group} in {range_name(range_id)}"
-        yield f"a position {whose}", f"has the position {wording.cursor_text(cursor)} {whose}"
+        yield f"a position {whose}", f"has the position {cursor_text(cursor)} {whose}"
 
 
 def _changes(played: Played) -> Iterator[str]:

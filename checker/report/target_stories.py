@@ -18,6 +18,7 @@ from malachi_model.checker.model.network.actions import (
     Restart,
     Stop,
 )
+from malachi_model.checker.model.network.harms import subject_of
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.random_runs import Run
 from malachi_model.checker.model.network.revisions import LATEST
@@ -25,7 +26,6 @@ from malachi_model.checker.model.network.scope_runs import run_of
 from malachi_model.checker.model.network.simplifying import simplified
 from malachi_model.checker.model.network.truth import (
     Call,
-    Truth,
     disk_name,
     request_name,
     results_in,
@@ -52,15 +52,29 @@ NOTATION = {
     r"as (([\w-]+)\.(\d+)):": r"\1 is request \3 of the client \2.",
     r"\b(\w+)#\d+(?![\d#]|\.\d)": r"\g<0> is a new disk of \1.",
     r"\b(\w+)(?:#\d+)+\.(\d+)": r"\g<0> is the part of the batch \1.\2 for one range.",
-    r"(?:cursor|position|from) ((\d+)\.(\d+))": (
-        r"The cursor \1 is offset \3 of source \2, where the sources of a range are its ancestors"
-        r" and then the range itself, counted from 0."
+    r"\(source \d+, offset \d+\)": (
+        r"A cursor such as \g<0> points at the next record to read. The sources of a range are its"
+        r" ancestors and then the range itself, counted from 0."
+    ),
+    r"a key space of (\d+) bits?": r"With \g<0>, keys are hashed to 2^\1 positions.",
+    r"(?m)^ *[\d-]+\. (\w+) -> (\w+):": (
+        r'A step such as "\1 -> \2" is the delivery of a message from \1 to \2.'
     ),
 }
 """For each notation, the sentence that explains its first use."""
 OWN_WORDS = {"first_disks", "replicas", "attributes", "tokens", "first_ring", "policies"}
 OWN_WORDS |= {"default_policy"}
 """The settings that are not printed as a name and a value."""
+SETTING_MEANINGS = {
+    "segment_max_bytes": "the size at which a segment is full",
+    "segment_max_age_ms": "the age at which an active segment is sealed",
+    "patience": "the ticks for which a frontend or a vnode waits for a broker",
+    "timeout": "the ticks without progress after which a frontend gives a request up",
+    "grace": "the ticks for which a suspected broker keeps its copies",
+    "healing_window": "the segments that healing sends to one broker at a time",
+    "healing_patience": "the ticks without progress after which healing tries again",
+}
+"""A setting that an edit has added is missing here, and is printed without a meaning."""
 
 
 def counterexample_lines(run: Run) -> Iterator[str]:
@@ -115,20 +129,11 @@ def _shown(steps: Sequence[Told]) -> list[Told]:
     return [told for told in steps if told.is_mark_in_full]
 
 
-def subject_of(truth: Truth, harm: str) -> SegmentId | RequestId | None:
-    """Return the segment that a harm names, or else the request."""
-    segments = (each.id for name in truth.listings for each in truth.segments_ever(name))
-    named: dict[str, SegmentId | RequestId] = {segment_name(each): each for each in segments}
-    named.update((request_name(each), each) for each in truth.calls)
-    found = (name for name in named if re.search(rf"(?<!\S){re.escape(name)}(?!\d)", harm))
-    return next((named[name] for name in found), None)
-
-
 def _call_at_stake(run: Run, harm: str) -> Call | None:
-    """Return the request that a harm names, or else the one that the last step answers."""
+    """Return the request that a harm is about, or else the one that the last step answers."""
     truth, played = run.player.truth, run.player.played
-    if isinstance(subject := subject_of(truth, harm), RequestId):
-        return truth.calls[subject]
+    if isinstance(subject := subject_of(harm), RequestId):
+        return truth.calls.get(subject)
     answers = [it.message for it in played[-1].sent] if played and run.broken else []
     requests = [it.request for it in answers if isinstance(it, Response)]
     return truth.calls.get(requests[-1]) if requests else None
@@ -141,8 +146,12 @@ def _client_sentences(
     if call is not None:
         when = "In a phase without new faults, the" if is_after_faults else "The"
         yield f"{when} client {call.request.client} {_call_text(call)}."
-        is_about_it = request_name(call.request) in harm
-        yield f"That is wrong: {harm}." if is_about_it else f"But {harm}."
+        if call.result is None:
+            yield f"{'In the end' if is_after_faults else 'After the last step'}, {harm}."
+        elif subject_of(harm) == call.request:
+            yield f"That is wrong: {harm}."
+        else:
+            yield f"But {harm}."
         return
     if earlier := _last_call_about(run, harm):
         yield f"The client {earlier.request.client} {_call_text(earlier)}."
@@ -155,7 +164,8 @@ def _client_sentences(
 def _call_text(call: Call) -> str:
     asked = f"asked to {wording.operation_text(call.operation)}"
     if call.result is None:
-        return f"{asked} ({request_name(call.request)}), and has no answer yet"
+        # Most runs end before the reply is due. Where its absence is the harm, the harm says so.
+        return f"{asked} ({request_name(call.request)})"
     return (
         f'{asked} ({request_name(call.request)}), and was told "{wording.result_text(call.result)}"'
     )
@@ -166,7 +176,7 @@ def _last_call_about(run: Run, harm: str) -> Call | None:
     truth = run.player.truth
     asked = [truth.calls.get(step.request) for step in run.script if isinstance(step, Ask)]
     calls = [call for call in asked if call is not None]
-    subject = subject_of(truth, harm)
+    subject = subject_of(harm)
     range_id = subject.range_id if isinstance(subject, SegmentId) else None
     stored = [
         call
@@ -239,7 +249,7 @@ def _cluster_text(layout: Layout) -> str:
     for name, policy in sorted(settings.policies.items()):
         sentences.append(f"The policy {name} is {_policy_text(policy)}.")
     others = [
-        f"{it.name} = {wording.value_text(getattr(settings, it.name))}"
+        _setting_text(it.name, getattr(settings, it.name))
         for it in fields(Settings)
         if it.name not in OWN_WORDS and it.default is not MISSING
         if getattr(settings, it.name) != it.default
@@ -251,6 +261,11 @@ def _cluster_text(layout: Layout) -> str:
     if layout.revision != LATEST:
         sentences.append(f"The nodes speak revision {layout.revision} of the protocol.")
     return " ".join(sentences)
+
+
+def _setting_text(name: str, value: object) -> str:
+    meaning = f" ({SETTING_MEANINGS[name]})" if name in SETTING_MEANINGS else ""
+    return f"{name} = {wording.value_text(value)}{meaning}"
 
 
 def _broker_text(settings: Settings, disk: Disk) -> str:
@@ -273,7 +288,7 @@ def _notation(lines: Sequence[str]) -> Iterator[str]:
 def _final_state(run: Run, harm: str) -> Iterator[str]:
     """Yield what each vnode lists and each broker holds, first of all about the harm's segment."""
     network = run.player.network
-    subject = subject_of(run.player.truth, harm)
+    subject = subject_of(harm)
     name = segment_name(subject) if isinstance(subject, SegmentId) else None
     for node in (*sorted(network.layout.settings.tokens), *network.layout.brokers):
         facts = sorted(

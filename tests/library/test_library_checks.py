@@ -109,7 +109,8 @@ def test_a_replaced_rule_gives_a_counterexample_and_leaves_the_reference_alone()
     result = check("mine.toml:batch", rules={"store.committed_end": on_the_primary})
 
     assert (bool(result), result.invariant) == (False, "no_acknowledged_record_is_lost")
-    assert result.steps[-1] in str(result)
+    assert "Stored p1.1" in result.steps[-1]
+    assert str(result).startswith("What happened: The client p1 asked to produce")
     assert check("mine.toml:batch")
 
 

@@ -37,7 +37,7 @@ def test_a_record_outlives_the_disk_of_its_primary():
     screen = choose(ask("target"), "produce", "all messages", "b3 loses its disk")
     screen = choose(screen, "consume", "all messages")
 
-    assert "=> the records at 0, cursor 0.1" in picture(screen)
+    assert "=> the records at 0, cursor (source 0, offset 1)" in picture(screen)
     assert screen.sides[0].verdict == "No invariant is broken"
 
 

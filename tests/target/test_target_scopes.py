@@ -158,7 +158,7 @@ def test_a_request_without_an_answer_breaks_a_scope_that_must_succeed():
     model, trace = counterexample(limits)
 
     assert trace.law.name == "every_valid_request_succeeds"
-    assert harm_of(model, trace) == "p1.1 gets no answer"
+    assert harm_of(model, trace).startswith("p1.1 gets no answer")
     assert counterexample(replace(limits, lost=()))[1] is None
 
 

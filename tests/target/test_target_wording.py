@@ -64,10 +64,10 @@ ROOT, CHILD = RangeId("t", 0), RangeId("t", 1)
             m.Parts((m.Part((0, 2), Placement(CHILD, 4, 5)), m.Part((1,), m.Unavailable()))),
             "records 0 2 stored at offsets 4 to 5 of t/r1; record 1 unavailable",
         ),
-        (m.LastPage((), Cursor(0, 3)), "the end of the range, cursor 0.3"),
+        (m.LastPage((), Cursor(0, 3)), "the end of the range, cursor (source 0, offset 3)"),
         (
             m.LastPage((), Cursor(0, 3), (), (m.Successor(CHILD, Cursor(1, 0), (ROOT,)),)),
-            "the end of the range, which goes on in t/r1, cursor 0.3",
+            "the end of the range, which goes on in t/r1, cursor (source 0, offset 3)",
         ),
         (m.Health(()), "healed"),
         (

@@ -50,6 +50,8 @@ class Row(NamedTuple):
     result: str
     scopes: int
     runs: int
+    guided_runs: int = 0
+    """The runs that an edit has guided. They come first, and a violation there ends the check."""
 
 
 def rank_of(protocol: Protocol) -> int:
@@ -102,7 +104,9 @@ def rows_of(run: CheckState, skipped: Sequence[Scope]) -> Iterator[Row]:
         if protocol == DOCUMENTED and result in {KNOWN_BUGS, CLEAN}:
             result = _with_harm(run, searched, result)
         whole = sum(not (it.stopped_by or it.trace) for _, it in searched)
-        yield Row(protocol, result, whole, runs)
+        guided = run.edit_check.runs if run.edit_check else ()
+        guided_runs = sum(it.near.tally.runs for it in guided if it.protocol == protocol)
+        yield Row(protocol, result, whole, runs, guided_runs)
 
 
 def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
@@ -129,9 +133,16 @@ def _with_harm(run: CheckState, searched: Searched, result: str) -> str:
 def table_lines(rows: Sequence[Row]) -> Iterator[str]:
     """Yield the table with its heading; nothing if there are no rows."""
     cells = [("protocol", "result", "exhaustive", "random")] if rows else []
-    for protocol, result, scopes, runs in rows:
+    for protocol, result, scopes, runs, guided_runs in rows:
         label = LABELS.get(protocol, protocol.adjective)
-        cells.append((label, result, counted(scopes, "scope"), counted(runs, "run")))
+        searched, sampled = counted(scopes, "scope"), counted(runs, "run")
+        if result == VIOLATED:
+            # The check may have stopped at the violation, and a bare 0 would seem to deny it.
+            searched = searched if scopes else "none finished"
+            sampled = (
+                sampled if runs or not guided_runs else counted(guided_runs, "edit-guided run")
+            )
+        cells.append((label, result, searched, sampled))
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     for row in cells:
         aligned = zip(row, "<<>>", widths, strict=True)

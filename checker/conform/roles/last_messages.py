@@ -1,13 +1,13 @@
-"""What the nodes of programs last heard and sent about the subject of a broken promise."""
+"""What the nodes of programs last heard and sent about the subject of a violated invariant."""
 
 from collections.abc import Collection, Iterator
 
 from malachi_model.checker.conform.roles.evidence import whole_request
 from malachi_model.checker.model.network.actions import Deliver, Envelope
+from malachi_model.checker.model.network.harms import Subject
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.truth import request_name, segment_name
 from malachi_model.checker.model.network.wording import message_text, segment_text
-from malachi_model.checker.report.target_stories import subject_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import SegmentId
@@ -16,9 +16,8 @@ MOST_LINES = 10
 """How many heard messages of a node are shown, and how many sent ones."""
 
 
-def last_messages(player: Player, nodes: Collection[Address], harm: str) -> Iterator[str]:
-    """Yield each node's last message of each kind and link, on what a harm names."""
-    subject = subject_of(player.truth, harm)
+def last_messages(player: Player, nodes: Collection[Address], subject: Subject) -> Iterator[str]:
+    """Yield each node's last message of each kind and link, about a segment or a request."""
     if subject is None:
         return
     name = segment_name(subject) if isinstance(subject, SegmentId) else request_name(subject)

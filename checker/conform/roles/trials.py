@@ -26,6 +26,7 @@ from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.actions import Action, Ask, DamageCopy, Elapse
 from malachi_model.checker.model.network.codecs import WIRE_OF, Step
+from malachi_model.checker.model.network.harms import subject_of
 from malachi_model.checker.model.network.mixes import Dice
 from malachi_model.checker.model.network.nodes import Layout, roles_in
 from malachi_model.checker.model.network.player import BreachError, Player
@@ -140,7 +141,7 @@ class Trial:
             steps = script() if name in SERVICE else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
             if name in SERVICE:
-                answers = tuple(last_messages(player, self.cast.monitors, harm))
+                answers = tuple(last_messages(player, self.cast.monitors, subject_of(harm)))
             rule = f"{name} ({statement_of(name).clause})"
             failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
             self.failure = replace(failure, roles=self.cast.programs.roles)

@@ -1,13 +1,18 @@
-"""The invariants of one listed segment and its copies. They hold in every state.
+"""The safety invariants about a segment and its copies. They have to hold in every state.
 
-Each function returns the harm in words, or None if its invariant holds. A seal on too few copies
-harms no client until the next fault, so these look at the disks.
+These invariants look at the disks, and not at what clients are told. For example, a segment that is
+sealed with one complete copy out of three harms no client until that copy is lost. Looking at the
+disks finds the mistake without having to wait for that fault.
+
+Each function returns the harm in words, or None if its invariant holds.
 """
 
 from collections.abc import Iterator
 
+from malachi_model.checker.model.network.harms import Harm
 from malachi_model.checker.model.network.truth import Truth, range_name, segment_name
-from malachi_model.reference.target.values import Segment
+from malachi_model.checker.support.wording import counted, listed
+from malachi_model.reference.target.values import Segment, Span
 
 
 def no_acknowledged_record_is_lost(truth: Truth, segment: Segment) -> str | None:
@@ -27,17 +32,28 @@ def a_sealed_segment_is_on_a_majority(truth: Truth, segment: Segment) -> str | N
 
 
 def _too_few_holders(truth: Truth, segment: Segment, end: int) -> str | None:
+    """Return the harm if no majority of a segment's replicas has the records below `end`."""
     if end <= segment.start:
         return None
+    # `copy_on` returns None for a lost disk or a damaged copy. Those count as holders, because a
+    # fault has destroyed the records there, and the protocol is not to blame.
     lacking = [
         disk.broker
         for disk in segment.replicas
         if (copy := truth.copy_on(disk, segment)) is not None and copy.span.end < end
     ]
-    if 2 * (len(segment.replicas) - len(lacking)) > truth.settings.replicas:
+    holders, needed = len(segment.replicas) - len(lacking), truth.settings.replicas // 2 + 1
+    if holders >= needed:
         return None
-    name = segment_name(segment.id)
-    return f"{' and '.join(lacking)} lack offset {end - 1} of {name}, and have lost no disk"
+    said = (
+        f"offset {end - 1} of {segment_name(segment.id)} is on {holders} of"
+        f" {counted(len(segment.replicas), 'replica')}, where it must be on {needed}"
+    )
+    if any(truth.copy_on(disk, segment) is None for disk in segment.replicas):
+        said += " (a copy that a fault has destroyed counts as having it)"
+    if lacking:
+        said += f"; no fault explains why it is missing on {listed(lacking)}"
+    return Harm(said, segment.id)
 
 
 def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> str | None:
@@ -50,7 +66,7 @@ def no_acknowledged_record_lies_above_a_seal(truth: Truth, segment: Segment) -> 
         return None
     name = range_name(range_id)
     sealed = f"the last seal of {name} keeps only the offsets below {log.edge}"
-    return f"{sealed}, but a client has been told of offset {promised - 1}"
+    return Harm(f"{sealed}, but a client has been told of offset {promised - 1}", segment.id)
 
 
 def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
@@ -67,21 +83,30 @@ def the_copies_of_a_segment_agree(truth: Truth, segment: Segment) -> str | None:
         span, count = copy.span, len(copy.span.records)
         expected = (segment.start, written.records[:count], written.requests[:count])
         if (span.start, span.records, span.requests) != expected:
-            return (
-                f"{broker} has other records in {segment_name(segment.id)} than were stored first"
-            )
+            copy_name = f"the copy of {segment_name(segment.id)} on {broker}"
+            return Harm(f"{copy_name} {_difference(span, written, segment.start)}", segment.id)
     return None
 
 
+def _difference(copied: Span, written: Span, start: int) -> str:
+    """Say where a copy first differs from what was written to a segment that begins at `start`."""
+    if copied.start != start:
+        return f"begins at offset {copied.start}, but the segment begins at offset {start}"
+    for offset in range(start, copied.end):
+        if copied.between(offset, offset + 1) != written.between(offset, offset + 1):
+            return f"has another record at offset {offset} than the one that was first stored there"
+    return "does not have one request id for each of its records"
+
+
 def excess_losses(truth: Truth) -> Iterator[str]:
-    """Yield a sentence on each listed segment that has lost the majority of its copies."""
+    """Yield a sentence on each segment that has lost the majority of its copies."""
     majority = truth.settings.replicas // 2 + 1
     for segment in truth.listed():
-        listed = len(segment.replicas)
+        replicas = len(segment.replicas)
         intact = sum(truth.copy_on(disk, segment) is not None for disk in segment.replicas)
-        if intact < min(majority, listed):
+        if intact < min(majority, replicas):
             yield (
-                f"Intact copies of {segment_name(segment.id)}: {intact} of {listed}."
+                f"Intact copies of {segment_name(segment.id)}: {intact} of {replicas}."
                 f" The protocol needs {majority}."
             )
 

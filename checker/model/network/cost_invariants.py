@@ -1,6 +1,7 @@
-"""What a whole run may cost. Needless work is no harm, so `check` does not judge these.
+"""The invariants about needless work, such as a copy that moves because of a short outage.
 
-Each function returns the waste in words, or None if there is none.
+They look at all steps of a finished run. Needless work harms no client, so `check` leaves these
+invariants out. Each function returns the waste in words, or None if there is none.
 """
 
 from collections import Counter, defaultdict
@@ -8,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from malachi_model.checker.model.network.actions import DamageCopy, Deliver, Fire, LoseDisk, Stop
+from malachi_model.checker.model.network.harms import Harm
 from malachi_model.checker.model.network.transport import Played
 from malachi_model.checker.model.network.truth import Truth, segment_name
 from malachi_model.reference.target.coordinator import Coordinator
@@ -16,6 +18,7 @@ from malachi_model.reference.target.values import Segment
 from malachi_model.spec.vocabulary import Broker
 
 MOST_SENDINGS = 2
+"""How often a primary may send one record to one follower between two ticks."""
 
 
 def no_short_absence_moves_a_segment(truth: Truth, run: Sequence[Played]) -> str | None:
@@ -24,20 +27,25 @@ def no_short_absence_moves_a_segment(truth: Truth, run: Sequence[Played]) -> str
     """
     for was, segment in _moves(truth):
         history = truth.history(segment.id.range_id.topic)
-        old, new = ({disk.broker for disk in each.replicas} for each in (was, segment))
+        old, new = ({disk.broker for disk in form.replicas} for form in (was, segment))
         policies = {truth.policy_of(listing.topic) for listing in history}
-        if any(truth.domains(new, each) > truth.domains(old, each) for each in policies):
+        if any(truth.domains(new, policy) > truth.domains(old, policy) for policy in policies):
             continue
         for disk in was.replicas:
             broker = disk.broker
             if broker in new or broker in truth.retired or truth.copy_on(disk, was) is None:
                 continue
             if not _has_had_a_loss(run, broker) and _suspicions(run, broker) < truth.settings.grace:
-                return f"{segment_name(segment.id)} moves from {broker} within its grace period"
+                return Harm(
+                    f"the intact copy of {segment_name(segment.id)} is moved away from {broker},"
+                    f" although its grace period of {truth.settings.grace} ticks is not over",
+                    segment.id,
+                )
     return None
 
 
 def _moves(truth: Truth) -> Iterator[tuple[Segment, Segment]]:
+    """Yield each two consecutive versions of every segment that has had a replica moved."""
     for name in sorted(truth.listings):
         for segment in truth.segments_ever(name):
             if segment.moves:
@@ -45,6 +53,7 @@ def _moves(truth: Truth) -> Iterator[tuple[Segment, Segment]]:
 
 
 def _has_had_a_loss(run: Sequence[Played], broker: Broker) -> bool:
+    """Whether a broker has lost its disk, has had a copy damaged, or has died during a run."""
     actions = (played.action for played in run if played.node == broker)
     death = Stop(broker, is_final=True)
     return any(isinstance(each, LoseDisk | DamageCopy) or each == death for each in actions)
@@ -79,7 +88,8 @@ def no_record_is_replicated_over_and_over(_truth: Truth, run: Sequence[Played]) 
                 counts[follower, segment_id, offset] += 1
                 if counts[follower, segment_id, offset] > MOST_SENDINGS:
                     record = f"offset {offset} of {segment_name(segment_id)}"
-                    return f"{primary} sends {follower} {record} a third time without a tick"
+                    said = f"{primary} sends {record} to {follower} a third time between two ticks"
+                    return Harm(said, segment_id)
     return None
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import is_refused
+from malachi_model.checker.model.network.harms import Harm
 from malachi_model.checker.model.network.losses import Losses
 from malachi_model.checker.model.network.truth import (
     Call,
@@ -19,6 +20,7 @@ from malachi_model.checker.model.network.truth import (
 )
 from malachi_model.reference.target.messages import (
     AddBroker,
+    BrokerChange,
     Health,
     Obstacle,
     Reason,
@@ -98,13 +100,14 @@ def an_answer_on_health_is_true(truth: Truth, checkup: Checkup) -> str | None:
     name = request_name(call.request)
     for obstacle in call.result.obstacles:
         if _is_invented(truth, losses, obstacle):
-            return (
-                f'{name} is told "{obstacle.reason.value}" of {obstacle.node}, which was never so'
-            )
+            reason = f'the reason "{obstacle.reason.value}" for a replica on {obstacle.node}'
+            return Harm(f"{name} is given {reason}, which was never true", call.request)
     if not call.result.is_healed:
         return None
     unhealed = next(_unhealed(truth, flaws, losses), None)
-    return None if unhealed is None else f"{name} is told that healing has finished, and {unhealed}"
+    if unhealed is None:
+        return None
+    return Harm(f"{name} is told that healing has finished, although {unhealed}", call.request)
 
 
 def _unhealed(truth: Truth, flaws: Flaws, losses: Losses) -> Iterator[str]:
@@ -141,7 +144,11 @@ def no_lost_disk_is_listed_after_a_yes(_truth: Truth, relisting: Relisting) -> s
     before that result.
     """
     listed = relisting.gone.listed_in(relisting.segment)
-    return None if listed is None else f"{listed}, after health has said that healing has finished"
+    if listed is None:
+        return None
+    return Harm(
+        f"{listed}, after a health check has reported a healthy result", relisting.segment.id
+    )
 
 
 def no_needed_copy_is_removed(truth: Truth, removal: Removal) -> str | None:
@@ -159,7 +166,8 @@ def no_needed_copy_is_removed(truth: Truth, removal: Removal) -> str | None:
         return None
     others = " and ".join(sorted(each.broker for each in holders))
     left = f"is now complete only at {others}" if holders else "now has no complete copy"
-    return f"{disk.broker} removes its copy of {segment_name(segment.id)}, which {left}"
+    said = f"{disk.broker} removes its copy of {segment_name(segment.id)}, which {left}"
+    return Harm(f"{said}, and a majority is {losses.majority}", segment.id)
 
 
 def the_brokers_change_only_as_an_operator_asked(truth: Truth, before: Membership) -> str | None:
@@ -168,16 +176,28 @@ def the_brokers_change_only_as_an_operator_asked(truth: Truth, before: Membershi
     """
     old, new = changes_in(before), changes_in(truth.memberships[-1])
     if not old <= new:
-        return "a change of the brokers is undone"
+        return f"the cluster forgets {_changes_text(old - new)}"
     asked = [call.operation for call in truth.calls.values() if not is_refused(call.result)]
-    if any(change not in asked for change in new - old):
-        return "the brokers change, and no request explains it"
+    if unasked := {change for change in new - old if change not in asked}:
+        return f"the cluster records {_changes_text(unasked)}, without an accepted request for that"
     for change in new - old:
         if isinstance(change, AddBroker) and change.disk.broker in truth.members(before):
             return f"{change.disk.broker} joins a second time"
     if len(truth.in_service()) < truth.settings.replicas:
-        return "fewer brokers remain than a segment has replicas"
+        left, replicas = len(truth.in_service()), truth.settings.replicas
+        return f"the brokers in service are down to {left}, but a segment needs {replicas}"
     return None
+
+
+def _changes_text(changes: set[BrokerChange]) -> str:
+    """Describe some changes of the brokers: `that b4 has joined and that b1 is retired`."""
+    texts = (
+        f"that {change.disk.broker} has joined"
+        if isinstance(change, AddBroker)
+        else f"that {change.broker} is retired"
+        for change in changes
+    )
+    return " and ".join(sorted(texts))
 
 
 OPERATOR_INVARIANTS = (

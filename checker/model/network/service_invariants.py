@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import is_unavailable
 from malachi_model.checker.model.network.cost_invariants import RUN_COST_INVARIANTS
+from malachi_model.checker.model.network.harms import Harm
 from malachi_model.checker.model.network.truth import (
     Call,
     Truth,
@@ -76,14 +77,16 @@ def every_valid_request_succeeds(truth: Truth, answered: Answered) -> str | None
     call = answered.call
     name = request_name(call.request)
     if call.result is None:
-        return f"{name} gets no answer"
+        return Harm(f"{name} gets no answer, and no remaining fault excuses that", call.request)
     if is_unavailable(call.result):
-        return f"{name} is answered with unavailable"
+        said = f"{name} had to succeed, because no remaining fault excuses the reply unavailable"
+        return Harm(said, call.request)
     if any(isinstance(each, InsufficientDomains) for each in results_in(call.result)):
         # The topic may have been rebound meanwhile, and any of its policies justifies the refusal.
         policies = [truth.policy_of(listing.topic) for listing in truth.during(call)]
         if all(_has_enough_domains(truth, answered, policy) for policy in policies):
-            return f"{name} is refused for lack of domains, and there are enough"
+            said = f"{name} is refused for lack of domains, although the brokers span enough"
+            return Harm(said, call.request)
     return None
 
 
@@ -110,7 +113,10 @@ def repeated_consumes_make_progress(_truth: Truth, starved: Starved) -> str | No
     if call.result is not None and not isinstance(call.result, Unavailable):
         return None
     name = request_name(call.request)
-    return f"{name} gets no page, on links that carry {capacity} messages in a tick"
+    links = f"links that carry {capacity} messages in a tick"
+    return Harm(
+        f"{name} gets no page, although the consumer has kept trying on {links}", call.request
+    )
 
 
 def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
@@ -123,11 +129,17 @@ def healing_finishes(truth: Truth, backlog: Backlog) -> str | None:
         for disk in segment.replicas:
             if disk.broker in serving and truth.needs_healing(disk, segment):
                 if truth.copy_on(disk, segment) is None:
-                    return f"{name} still lists a lost disk or a damaged copy at {disk.broker}"
-                return f"{disk.broker} still has a short copy of {name}"
+                    said = (
+                        f"the lost or damaged copy of {name} on {disk.broker} is still not rebuilt"
+                    )
+                else:
+                    said = f"the copy of {name} on {disk.broker} still ends below the seal"
+                return Harm(said, segment.id)
         for old, spare in _better_places(truth, segment, serving):
             if old not in truth.retired:  # the next invariant reports those
-                return f"{name} still lists {old}, though {spare} would be a better choice"
+                why = "is running" if old not in serving else "would add a failure domain"
+                said = f"{name} still has a replica on {old}, although the spare {spare} {why}"
+                return Harm(said, segment.id)
     return None
 
 
@@ -141,7 +153,8 @@ def a_retired_broker_is_drained(truth: Truth, backlog: Backlog) -> str | None:
         for old, spare in _better_places(truth, segment, backlog.live & truth.in_service()):
             if old in truth.retired:
                 name = segment_name(segment.id)
-                return f"{name} still lists the retired {old}, though {spare} could take its copy"
+                said = f"{name} still has a replica on the retired broker {old}"
+                return Harm(f"{said}, although {spare} could take its place", segment.id)
     return None
 
 
@@ -172,7 +185,10 @@ def each_copy_of_a_head_catches_up(truth: Truth, backlog: Backlog) -> str | None
         for disk in head.replicas:
             copy = truth.copy_on(disk, head)
             if disk.broker in backlog.live and copy is not None and copy.span.end < end:
-                return f"{disk.broker} still lacks offset {end - 1} of {segment_name(head.id)}"
+                said = f"{disk.broker} still lacks offset {end - 1} of {segment_name(head.id)}"
+                return Harm(
+                    f"{said}, which was acknowledged, and the segment is not sealed", head.id
+                )
     return None
 
 
@@ -183,7 +199,8 @@ def health_says_yes_once_all_is_healed(truth: Truth, answered: Answered) -> str 
     call, live = answered.call, answered.live
     if not isinstance(call.result, Health) or call.result.is_healed or not is_healed(truth, live):
         return None
-    return f"{request_name(call.request)} is told that healing has not finished, and it has"
+    said = f"{request_name(call.request)} is told that healing has not finished"
+    return Harm(f"{said}, although every replica has an intact, complete copy", call.request)
 
 
 def is_healed(truth: Truth, live: frozenset[Broker]) -> bool:
@@ -210,7 +227,9 @@ def every_head_is_closed_in_time(truth: Truth, backlog: Backlog) -> str | None:
         if segment.seal is None and (
             _should_roll(truth, segment, backlog.now) or segment.primary.broker not in backlog.live
         ):
-            return f"{segment_name(segment.id)} is still active"
+            is_dead = segment.primary.broker not in backlog.live
+            why = "its primary is dead" if is_dead else "it is full, old or in a retired range"
+            return Harm(f"{segment_name(segment.id)} is still active, although {why}", segment.id)
     return None
 
 
@@ -243,7 +262,9 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
             or (limits.max_bytes is not None and size > limits.max_bytes)
             or (limits.max_age_ms is not None and age > limits.max_age_ms)
         ):
-            return f"{segment_name(segment.id)} is still listed"
+            is_deleted = range_id not in topic.metadata.ranges
+            why = "its topic is deleted" if is_deleted else "it exceeds a retention limit"
+            return Harm(f"{segment_name(segment.id)} has not expired, although {why}", segment.id)
     return None
 
 
@@ -263,7 +284,9 @@ def no_orphan_stays_on_a_disk(truth: Truth, backlog: Backlog) -> str | None:
                 and copy.move <= segment.moves
                 and _is_fully_replicated(truth, segment, backlog.live)
             ):
-                return f"{broker} still has a copy of {segment_name(segment_id)}"
+                why = "has expired" if segment is None else "is complete on other brokers"
+                said = f"{broker} still has a copy of {segment_name(segment_id)}, which {why}"
+                return Harm(said, segment_id)
     return None
 
 
@@ -276,9 +299,11 @@ def the_cluster_comes_to_rest(truth: Truth, period: QuietPeriod) -> str | None:
             was, seal = period.before.get(segment.id), segment.seal
             is_newly_sealed = was is None or was.seal is None
             if seal and is_newly_sealed and not _should_roll(truth, segment, seal.sealed_at):
-                return f"segments are still sealed without need, such as {segment_name(segment.id)}"
+                said = f"segments are still sealed without need, such as {segment_name(segment.id)}"
+                return Harm(f"{said}, which was neither full nor old", segment.id)
             if was is not None and segment.id in period.old and segment.moves > was.moves:
-                return f"{segment_name(segment.id)} is still being moved"
+                said = f"a replica of {segment_name(segment.id)} has moved again"
+                return Harm(f"{said}, although the cluster has had time to settle", segment.id)
     return None
 
 
@@ -298,7 +323,8 @@ def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str 
         return None
     if any(call.operation == Roll(range_id) for call in truth.calls.values()):
         return None
-    return f"{segment_name(segment.id)} is sealed, and nothing has asked for it"
+    said = f"{segment_name(segment.id)} is sealed, although it is neither full nor old"
+    return Harm(f"{said}, and no client has asked for a roll", segment.id)
 
 
 def _segments_of(truth: Truth, backlog: Backlog) -> list[Segment]:

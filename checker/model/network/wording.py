@@ -8,6 +8,7 @@ from dataclasses import MISSING, fields
 from textwrap import shorten
 
 from malachi_model.checker.model.network import actions as acts
+from malachi_model.checker.model.network.harms import cursor_text, offsets_text
 from malachi_model.checker.model.network.new_settings import new_settings
 from malachi_model.checker.model.network.nodes import Layout
 from malachi_model.checker.model.network.revisions import FIRST, LATEST
@@ -36,7 +37,7 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Created, Ok, Refusal
-from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import Page, Placement, RangeId, Record, SegmentId
 
 NAMES: Names = {
     SegmentId: segment_name,
@@ -61,13 +62,6 @@ def value_text(value: object) -> str:
     return shorten(shown(value, names=names), LONGEST, placeholder=" ...")
 
 
-def offsets_text(start: int, end: int) -> str:
-    """Name the offsets from `start` up to `end`: `offset 3`, or `offsets 3 to 5`."""
-    if end <= start:
-        return "no records"
-    return f"offset {start}" if end == start + 1 else f"offsets {start} to {end - 1}"
-
-
 def segment_text(segment: Segment) -> str:
     """Describe a segment: `t/r0/s1 on b1 b2 b3, sealed at 4`. The first disk is the primary."""
     state = "open" if segment.seal is None else f"sealed at {segment.seal.end}"
@@ -85,11 +79,6 @@ def _log_text(topic: Topic, range_id: RangeId, log: Log) -> str:
     if log.start > 0:
         said += f", expired below {log.start}"
     return said if topic.is_active(range_id) else f"{said} (retired)"
-
-
-def cursor_text(cursor: Cursor | str) -> str:
-    """Return a cursor as `source.offset`, or `the start`."""
-    return f"{cursor.source}.{cursor.offset}" if isinstance(cursor, Cursor) else "the start"
 
 
 def _span(span: Span) -> str:
@@ -150,7 +139,7 @@ def operation_text(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR09
         case m.CheckHealth():
             return "check whether healing has finished"
         case commands.CreateTopic(topic, bits):
-            return f"create {topic} with {counted(bits, 'bit')}"
+            return f"create {topic} with a key space of {counted(bits, 'bit')}"
         case commands.SealTopic(topic):
             return f"seal {topic}"
         case commands.DeleteTopic(topic):

@@ -39,8 +39,9 @@ from malachi_model.checker.report.explanations import remedy_facts
 from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, finding_lines
 from malachi_model.checker.report.modes import mode_in_words
 from malachi_model.checker.report.spec_lookup import PAGES, find, properties
-from malachi_model.checker.report.target_defects import play_defect
+from malachi_model.checker.report.target_defects import TargetResult, play_defect
 from malachi_model.checker.report.target_runs import script_lines
+from malachi_model.checker.report.target_stories import counterexample_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_clause
 from malachi_model.checker.tools.explorer.lessons import all_lessons
@@ -121,6 +122,9 @@ def describe_clause(name: str) -> Facts:
     yield "more", f"malachi-model spec {clause.page}"
 
 
+TARGET_DEFECT = "defect of the target"
+
+
 def target_defect_names() -> Iterator[str]:
     """Yield the ids and titles of the defects of the target protocol."""
     for each in TARGET_DEFECTS:
@@ -129,9 +133,8 @@ def target_defect_names() -> Iterator[str]:
 
 def describe_target_defect(name: str) -> Facts:
     """Describe a defect of the target protocol, with a short run in which it does harm."""
-    defect = target_defect_named(name)
-    assert defect is not None
-    result = play_defect(defect, is_shrunk=True)
+    result = _shrunk_result(name)
+    defect = result.defect
     yield "defect", f"{defect.name} {defect.title}, of the {defect.role}"
     yield "the change", defect.change
     yield from clause_sentences([defect.clause])
@@ -143,6 +146,25 @@ def describe_target_defect(name: str) -> Facts:
         yield from ((f"step {at}", it) for at, it in enumerate(script_lines(result.run), 1))
         yield from (("harm", it) for it in wording.harm_lines(player.played, player.breaches))
     yield "more", f"malachi-model explore {defect.name}"
+
+
+@cache
+def _shrunk_result(name: str) -> TargetResult:
+    defect = target_defect_named(name)
+    assert defect is not None
+    return play_defect(defect, is_shrunk=True)
+
+
+def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[str]]:
+    """Return what a text report shows of an entry: its facts, and the lines that follow them.
+
+    The run of a defect of the target is told as a story, in place of the facts that list its steps.
+    """
+    if entry.kind != TARGET_DEFECT or not (result := _shrunk_result(entry.name)).run.broken:
+        return entry.facts, []
+    of_the_run = {"the run", "cluster", "step", "harm"}
+    facts = tuple(fact for fact in entry.facts if fact[0].rstrip("0123456789 ") not in of_the_run)
+    return facts, ["", *counterexample_lines(result.simplified().run)]
 
 
 def describe_property(name: str) -> Facts:
@@ -431,7 +453,7 @@ OTHERS = (
         lambda: (n for it in ASSUMPTIONS for n in (it.name, it.title)),
         describe_assumption,
     ),
-    Catalogue("defect of the target", target_defect_names, describe_target_defect),
+    Catalogue(TARGET_DEFECT, target_defect_names, describe_target_defect),
     Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue("lesson", all_lessons, describe_lesson),

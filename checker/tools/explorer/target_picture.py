@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import fields
 
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.harms import cursor_text
 from malachi_model.checker.model.network.nodes import Node
 from malachi_model.checker.model.network.player import Player
 from malachi_model.checker.model.network.transport import Network
@@ -56,7 +57,7 @@ WORDS = {
     "tick": "A node's timer fires. The node repeats what has not been answered.",
     "suspects": "The brokers that a node takes for dead.",
     "inventory": "A store's list of the copies on its disk.",
-    "cursor 0.1": "A consumer goes on at offset 1, in the first of the ranges that it has to read.",
+    "source 0": "In a cursor, the first of the ranges that a consumer has to read.",
 }
 """The words of the picture and of the steps, with their meanings, for the explorer's help."""
 
@@ -166,7 +167,7 @@ def _of_vnode(vnode: Vnode) -> Facts:
                 ("active" if topic.is_active(range_id) else "retired") + expired,
             )
         for group, range_id in sorted(positions):
-            cursor = wording.cursor_text(positions[group, range_id])
+            cursor = cursor_text(positions[group, range_id])
             yield f"{group} in {range_name(range_id)}", cursor
     for broker in vnode.membership.in_service(vnode.settings):
         counts = [count for (_, absent), count in vnode.absences.items() if absent == broker]
