@@ -21,7 +21,7 @@ def test_too_few_holders_are_counted_against_the_majority():
 def test_a_subject_survives_the_way_from_a_worker_and_is_never_read_from_the_sentence():
     harm = Harm("p2.1 waits for t/r0/s0", RequestId("p1", 1))
 
-    assert subject_of(pickle.loads(pickle.dumps(harm))) == RequestId("p1", 1)
+    assert subject_of(pickle.loads(pickle.dumps(harm))) == RequestId("p1", 1)  # noqa: S301 - our own bytes
     assert subject_of("p2.1 waits for t/r0/s0") is None
 
 

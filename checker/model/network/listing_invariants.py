@@ -1,4 +1,8 @@
-"""The invariants of the latest change that the control plane has made to one name.
+"""The safety invariants about one change that the control plane makes to a topic's metadata.
+
+The checker keeps every version of the metadata under a topic's name as a `Listing`. After a vnode
+has added a version, these invariants compare it with the version before. For example, if t/r0/s0
+was sealed at offset 3 before the change, it has to be sealed at offset 3 afterwards too.
 
 Each function returns the harm in words, or None if its invariant holds.
 """
@@ -8,6 +12,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.batches import in_log, is_refused, refused_keys, with_keys
+from malachi_model.checker.model.network.harms import Harm, cursor_text
 from malachi_model.checker.model.network.truth import (
     Listing,
     Truth,
@@ -15,9 +20,10 @@ from malachi_model.checker.model.network.truth import (
     request_name,
     segment_name,
 )
+from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference import controlplane
 from malachi_model.reference.target.messages import Commit, Forward, Operate, Produce
-from malachi_model.reference.target.values import Log, RequestId, Segment, Topic
+from malachi_model.reference.target.values import Log, RequestId, Seal, Segment, Topic
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import RangeId, TopicName
@@ -42,12 +48,15 @@ def latest_change(truth: Truth, name: TopicName) -> Change | None:
     for _, old, new in _changed_logs(before.topic, after.topic):
         known = {segment.id: segment for segment in old.segments}
         segments += [
-            (known.get(each.id), each) for each in new.segments if known.get(each.id) != each
+            (known.get(segment.id), segment)
+            for segment in new.segments
+            if known.get(segment.id) != segment
         ]
     return Change(before, after, tuple(segments))
 
 
 def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, Log]]:
+    """Yield each range whose segments may have changed, with its log before and after."""
     for range_id in sorted({*before.logs, *after.logs}):
         old, new = before.logs.get(range_id, Log()), after.logs.get(range_id, Log())
         if old is not new:
@@ -63,19 +72,24 @@ def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
         end: int | None = new.start
         for segment in new.segments:
             if segment.start != end:
-                return f"{segment_name(segment.id)} does not begin where the segment before it ends"
+                begins = f"{segment_name(segment.id)} begins at offset {segment.start}"
+                ends = "is still active" if end is None else f"ends at offset {end}"
+                return Harm(f"{begins}, but what comes before it in the range {ends}", segment.id)
             end = None if segment.seal is None else segment.seal.end
         if new.edge < old.edge or (not old.segments and new.start != old.start):
-            return f"{range_name(range_id)} goes from offset {old.edge} to {new.edge}"
+            return f"the end of {range_name(range_id)} jumps from offset {old.edge} to {new.edge}"
     used = {segment.id for segment in change.before.expired}
     for was, segment in change.segments:
         if was is None and segment.id in used:
-            return f"{segment_name(segment.id)} is opened a second time"
+            return Harm(
+                f"a new segment gets the id {segment_name(segment.id)}, which was used before",
+                segment.id,
+            )
     for range_id in after.metadata.ranges:
         if range_id not in before.metadata.ranges and any(
             range_id in each.topic.metadata.ranges for each in truth.history(after.name)[:-1]
         ):
-            return f"{range_name(range_id)} is created a second time"
+            return f"a new range gets the id {range_name(range_id)}, which was used before"
     return None
 
 
@@ -87,16 +101,30 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
         name = segment_name(segment.id)
         if was is not None and was.seal is not None:
             if segment.seal != was.seal:
-                return f"the seal of {name} changes"
+                now = (
+                    "is removed" if segment.seal is None else f"becomes {_seal_text(segment.seal)}"
+                )
+                return Harm(f"the seal of {name} was {_seal_text(was.seal)}, and {now}", segment.id)
         elif segment.seal is not None:
             content = truth.content(segment)
             if (segment.seal.end, segment.seal.size) != (content.end, content.size):
-                return f"the seal of {name} does not have the end and the size of its records"
+                return Harm(
+                    f"{name} is sealed at offset {segment.seal.end} with {segment.seal.size} bytes,"
+                    f" but its records end at offset {content.end} and have {content.size} bytes",
+                    segment.id,
+                )
             # Retention counts from this time.
             latest = max(listing.now for listing in truth.history(segment.id.range_id.topic))
             if not change.after.now <= segment.seal.sealed_at <= latest:
-                return f"the seal of {name} has another time than the vnode's"
+                stamped = f"the seal of {name} has the time {segment.seal.sealed_at:,} ms"
+                return Harm(
+                    f"{stamped}, but the vnode's clock shows {change.after.now:,} ms", segment.id
+                )
     return None
+
+
+def _seal_text(seal: Seal) -> str:
+    return f"(end {seal.end}, {seal.size} bytes, time {seal.sealed_at:,} ms)"
 
 
 def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> str | None:
@@ -107,18 +135,29 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
     for was, segment in change.segments:
         name, brokers = segment_name(segment.id), {disk.broker for disk in segment.replicas}
         if not len(brokers) == len(segment.replicas) == settings.replicas:
-            return f"{name} lists {len(brokers)} brokers, and not {settings.replicas}"
+            has = (
+                f"{counted(len(segment.replicas), 'replica')} on {counted(len(brokers), 'broker')}"
+            )
+            return Harm(f"{name} has {has}, where it needs {settings.replicas} of each", segment.id)
         if was is not None and was.seal is None and was.replicas != segment.replicas:
-            return f"{name} gets other replicas while it takes records"
+            return Harm(
+                f"the replica set of {name} changes before the segment is sealed", segment.id
+            )
     for was, segment in change.segments:
         if was is None:
             policy = truth.policy_of(change.after.topic)
             brokers = {disk.broker for disk in segment.replicas}
             covered = truth.domains(brokers, policy)
             if covered < (policy.min_domains or 0):
-                return f"{segment_name(segment.id)} opens in only {covered} domains"
+                opens = f"{segment_name(segment.id)} opens in {counted(covered, 'failure domain')}"
+                return Harm(f"{opens}, but its policy requires {policy.min_domains}", segment.id)
         elif was.replicas != segment.replicas and _is_thinned(truth, was, segment):
-            return f"a move leaves {segment_name(segment.id)} in fewer domains than its policy asks"
+            old, new = (listed([disk.broker for disk in it.replicas]) for it in (was, segment))
+            return Harm(
+                f"{segment_name(segment.id)} moves from {old} to {new}, which span fewer failure"
+                " domains than its policy requires",
+                segment.id,
+            )
     return None
 
 
@@ -148,14 +187,18 @@ def a_range_opens_after_its_ancestors_have_closed(_truth: Truth, change: Change)
             continue
         range_id = segment.id.range_id
         if not topic.is_active(range_id):
-            return f"{segment_name(segment.id)} opens in a range that is retired"
+            return Harm(f"{segment_name(segment.id)} opens in a range that is retired", segment.id)
         for parent in topic.metadata.ranges[range_id].parents:
             if topic.logs[parent].head is not None:
-                return f"{segment_name(segment.id)} opens while {range_name(parent)} takes records"
+                ancestor = f"its ancestor {range_name(parent)} still has an active segment"
+                return Harm(f"{segment_name(segment.id)} opens while {ancestor}", segment.id)
     if topic.exists and not change.before.topic.exists:
         for range_id, log in topic.logs.items():
             if log.head is not None:
-                return f"{topic.name} is created while {range_name(range_id)} takes records"
+                return (
+                    f"{topic.name} is created again while {range_name(range_id)}, a range of the"
+                    " deleted topic, still has an active segment"
+                )
     return None
 
 
@@ -167,9 +210,10 @@ def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | Non
         versions = _with_last_clocks(truth, change.after.topic.name)
         name = segment_name(segment.id)
         if segment.seal is None:
-            return f"{name} has expired while it was still active"
+            return Harm(f"{name} has expired while it was still active", segment.id)
         if not any(_may_expire(truth, topic, segment, clock) for topic, clock in versions):
-            return f"{name} has expired, although it never exceeded its topic's retention policy"
+            said = f"{name} has expired, although it never exceeded its topic's retention policy"
+            return Harm(said, segment.id)
     return None
 
 
@@ -183,13 +227,14 @@ def _with_last_clocks(truth: Truth, name: TopicName) -> Iterator[tuple[Topic, in
 
 
 def _may_expire(truth: Truth, topic: Topic, segment: Segment, clock: int) -> bool:
-    listed = topic.segment(segment.id)
-    if listed is None or listed.seal is None:
+    """Whether this version of a topic allows a segment to expire when the time is `clock`."""
+    known = topic.segment(segment.id)
+    if known is None or known.seal is None:
         return False
     if segment.id.range_id not in topic.metadata.ranges:
-        return True
+        return True  # The topic has been deleted.
     limits = truth.policy_of(topic).retention
-    age = clock - listed.seal.sealed_at
+    age = clock - known.seal.sealed_at
     if limits.max_age_ms is not None and age > limits.max_age_ms:
         return True
     later = [each for each in topic.logs[segment.id.range_id].segments if each.id >= segment.id]
@@ -211,13 +256,27 @@ def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
         for request, sealed in keys.items():
             call, name = truth.calls.get(request), request_name(request)
             if call is None or not isinstance(call.operation, Produce):
-                return f"{segment_name(segment.id)} has records of {name}, which is no produce"
+                said = f"{segment_name(segment.id)} has records of {name}, which is not a produce"
+                return Harm(said, segment.id)
             if sealed & refused_keys(call):
-                return f"{name} was refused, and is part of {segment_name(segment.id)}"
+                said = f"{name} was refused, but its records are in {segment_name(segment.id)}"
+                return Harm(said, request)
             found, sent = in_log(truth, call), call.operation.records
-            if any(with_keys(found, {key}) != with_keys(sent, {key}) for key in sealed):
-                return f"the records of {name} are not in the log exactly once"
+            for key in sorted(sealed, key=repr):
+                stored, wanted = with_keys(found, {key}), with_keys(sent, {key})
+                if stored != wanted:
+                    return Harm(_miscount(name, len(stored), len(wanted)), request)
     return None
+
+
+def _miscount(name: str, stored: int, sent: int) -> str:
+    """Say how the log differs from what the request `name` has sent with one key."""
+    numbers = f"the client sent {counted(sent, 'record')} with one key, and the log has {stored}"
+    if stored > sent:
+        return f"records of {name} are stored more than once: {numbers}"
+    if stored < sent:
+        return f"only a part of {name} is stored: {numbers}"
+    return f"the records of {name} are stored in another order or with other contents"
 
 
 def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | None:
@@ -228,7 +287,12 @@ def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | Non
             last = content.offset_of(content.requests[-1]) if content.requests else None
             before_last = content.between(content.start, content.start if last is None else last)
             if before_last.size >= truth.settings.segment_max_bytes:
-                return f"{segment_name(segment.id)} took a batch when it was full"
+                return Harm(
+                    f"{segment_name(segment.id)} accepted a batch when it already had"
+                    f" {before_last.size} bytes, and its limit is"
+                    f" {truth.settings.segment_max_bytes}",
+                    segment.id,
+                )
     return None
 
 
@@ -239,15 +303,18 @@ def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> s
         return None
     cause = change.after.cause
     if not isinstance(cause, Operate) or truth.calls[cause.request].operation != cause.command:
-        return f"{after.name} changes, and no operator has asked for it"
+        return f"the ranges, the state or the policy of {after.name} change without a command"
     expected, _ = controlplane.apply(before.metadata, cause.command)
     if isinstance(cause.command, CreateTopic) and not before.exists:
         is_right = list(after.metadata.ranges.values()) == list(expected.ranges.values())
     else:
         is_right = after.metadata == expected
-    return (
-        None if is_right else f"{after.name} does not change as {request_name(cause.request)} asks"
+    if is_right:
+        return None
+    said = (
+        f"{after.name} changes in another way than the command {request_name(cause.request)} asks"
     )
+    return Harm(said, cause.request)
 
 
 def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> str | None:
@@ -260,13 +327,14 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
     call, name = truth.calls[cause.request], request_name(cause.request)
     earlier = truth.history(change.after.topic.name)[:-1]
     if any(is_applied(each, cause.request) for each in earlier):
-        return f"{name} is applied twice"
+        return Harm(f"the command {name} is applied a second time", cause.request)
     if is_refused(call.result):
-        return f"{name} is applied after it was refused"
+        return Harm(f"the command {name} is applied after it was refused", cause.request)
     if call.until is not None and any(
         isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
     ):
-        return f"{name} had ended, and is applied after a later command"
+        said = f"the command {name} is applied after its request has ended"
+        return Harm(f"{said} and a newer command has taken effect", cause.request)
     return None
 
 
@@ -287,10 +355,16 @@ def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | No
         for call in truth.calls.values()
         if isinstance(commit := call.operation, Commit) and not is_refused(call.result)
     }
-    is_upward = all(key in after and after[key] >= cursor for key, cursor in before.items())
-    if is_upward and set(after.items()) - set(before.items()) <= asked:
-        return None
-    return f"the positions in {change.after.topic.name} change, and no commit explains it"
+    for key in sorted({*before, *after}):
+        old, new = before.get(key), after.get(key)
+        whose = f"the position of the group {key[0]} in {range_name(key[1])}"
+        if new is None:
+            return f"{whose}, which was {cursor_text(before[key])}, vanishes"
+        if old is not None and new < old:
+            return f"{whose} falls from {cursor_text(old)} to {cursor_text(new)}"
+        if new != old and (key, new) not in asked:
+            return f"{whose} becomes {cursor_text(new)}, although no accepted commit asked for that"
+    return None
 
 
 LISTING_INVARIANTS = (
