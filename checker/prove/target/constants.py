@@ -1,7 +1,11 @@
-"""Finds large constants in the roles that the proof has not tested.
+"""Finds constants in the roles that may be limits beyond the bounds of the proof.
 
-The proof keeps some collections short. A role that acts otherwise past the 1,000th segment would
-pass unnoticed. So each large constant in a role must have been compared with an unknown integer.
+The proof keeps collections short, so a role that behaves differently after the 1,000th segment
+would pass unnoticed. This static check therefore requires that some path has compared each large
+constant with an unknown integer, which can lie on either side of it.
+
+For example, `if size > 65536` is tested, because `size` is an unknown. `segments[-1000:]` is not,
+and leaves the proof undecided. A constant is large if it exceeds `FEW`.
 
 The constants are read from the source, because each release of Python compiles them differently.
 """
@@ -87,6 +91,11 @@ def _small_limits() -> Iterator[tuple[str, int]]:
 
 
 def _limits_in(node: ast.AST, module: ModuleType, least: int) -> Iterator[int]:
+    """Yield the small constants under a node, from `least` to `FEW + 1` in absolute value.
+
+    A constant that is directly compared is skipped, because branch coverage checks it. In a slice,
+    2 already counts, because `[-2:]` drops nothing from the proof's tuples of two.
+    """
     number = vars(module).get(node.id) if isinstance(node, ast.Name) else vars(node).get("value")
     if type(number) is int and least <= abs(number) <= FEW + 1:
         yield number
@@ -134,6 +143,7 @@ def _code_of_functions(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _constants_in(node: ast.AST, names: Mapping[str, object]) -> Iterator[int]:
+    """Yield the numbers that the code under a node uses, with names resolved through `names`."""
     yield from _numbers_in(_value_of(node, names))
     # `64 * 1024` is one constant. In `LIMIT * 4`, however, `LIMIT` is one as well.
     if _value_of(node, {}) is None:

@@ -1,4 +1,17 @@
-"""The obligations of a coordinator: what it proposes is safe, however old its knowledge is."""
+"""The obligations of a coordinator: what it proposes is safe, however old its knowledge is.
+
+A coordinator changes no copy and no metadata itself. It acts on cached views and on *inventories*,
+the stores' reports of their copies, and asks other nodes to seal, heal, move or expire segments. So
+its obligations are mostly the guarantees of the messages that it sends. Of its views and
+inventories, the proof assumes only that they were true at some time.
+
+For example, a coordinator may send `MoveReplica` for b4 only if b4's inventory shows a copy that
+reaches the sealed end.
+
+A tick reads all of the state, and all combinations would have too many paths. So it is proved in
+separate *cases* (see `narrowing`), which mainly differ in who has reported what. A *closing* is an
+active segment that is being fenced, and a *brief* view is one that omits segments.
+"""
 
 from functools import partial
 from itertools import combinations
@@ -81,6 +94,7 @@ def a_move_follows_the_report_of_a_whole_copy(
 
 # Any coordinator.
 
+# The cases in which the inventories are about the first segment of the coordinator's view.
 _ABOUT_A_LISTED_SEGMENT = {
     *(narrowing.ONE_INVENTORY, narrowing.WITH_RACKS, narrowing.WITH_MEMBERS),
     *(narrowing.TWO_INVENTORIES, narrowing.ALL_INVENTORIES, narrowing.LEFTOVER),
@@ -88,12 +102,17 @@ _ABOUT_A_LISTED_SEGMENT = {
 
 
 def _any_inventory(scene: Scene, disk: Disk, *about: SegmentId, **report: object) -> Inventory:
+    """Return any once true inventory of a disk, with a copy of each segment in `about`.
+
+    `report` fixes fields of the reports on those copies, such as their status.
+    """
     name = f"inventory {disk.broker}"
     copies = Map[SegmentId, CopyReport]()
     for place, segment_id in enumerate(about):
         copies = copies.set(segment_id, build(scene, CopyReport, f"{name} copy {place}", **report))
     inventory = build(scene, Inventory, name, disk=disk, copies=copies)
     scene.consider(disk)
+    # To save paths, most cases have only disks that differ from the broker's original one.
     if Varies.NEW_DISKS not in scene.case.varies:
         first = listings.disk_on(scene, "first", disk.broker)
         scene.draw.assume(lambda: disk.id != first.id)
@@ -108,13 +127,16 @@ def _inventory_of(scene: Scene, broker: Broker, about: SegmentId, **report: obje
 
 
 def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[Inventory]:
+    """Return the inventories that the current case gives a coordinator at a tick."""
     case, brokers = scene.case, scene.brokers
+    # One copy of any segment, which the view need not have, at the first broker or the spare.
     if case in {narrowing.NO_VIEW, narrowing.ANY_COPY}:
         range_id = listings.any_range(scene, "reported range")
         topic, place = scene.pick("it is about and from", (NAME, 0), (NAME, -1), (OTHER, -1))
         range_id = range_id._replace(topic=topic)
         disk = listings.disk_on(scene, "reported", brokers[place])
         return [_any_inventory(scene, disk, listings.segment_id(scene, range_id=range_id))]
+    # Two copies on the first broker.
     if case is narrowing.TWO_COPIES:
         both = listings.segment_id(scene), listings.segment_id(scene, "second segment")
         scene.draw.assume(lambda: both[0] < both[1])
@@ -128,6 +150,7 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
 
 
 def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
+    """Return inventories about a segment of the view: from all replicas, one broker or two."""
     case, brokers = scene.case, scene.brokers
     if case in {narrowing.ALL_INVENTORIES, narrowing.LEFTOVER}:
         about = [listed.id] if scene.may("they have a copy") else []
@@ -135,6 +158,7 @@ def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
         found = [
             _any_inventory(scene, it, *about, status=status, end=end) for it in listed.replicas
         ]
+        # The spare broker is not in the replica set, so its copy is a stale one.
         if case is narrowing.LEFTOVER:
             found.append(_inventory_of(scene, brokers[-1], listed.id, status=status))
         return found
@@ -173,6 +197,8 @@ def _wider_inventories(scene: Scene, views: Map[TopicName, Topic]) -> list[Inven
 
 
 def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
+    """Return any coordinator for an event of the class `kind`. Its fields are chosen lazily."""
+
     def views() -> Map[TopicName, Topic]:
         if scene.case is narrowing.NO_VIEW or (kind is not Tick and not scene.may("it has a view")):
             return Map()
@@ -211,8 +237,11 @@ def take_step(scene: Scene, kind: type) -> None:
     before, event = _any_coordinator(scene, kind), arbitrary.event(scene, kind, COORDINATOR)
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
+    # An `Expire` is justified by the coordinator's clock, so the history has to record first which
+    # segments exceed a limit at this time.
     if kind is not Start and any(isinstance(message, Expire) for _, message in scene.sends):
         _note_requests(scene, event.now)
+    # Unchanged fields keep their invariant by the lemmas, so only the changed ones are claimed.
     new = changed_fields(before, after)
     inventories = new.get("inventories", Map())
     scene.require(a_view_is_kept_under_its_name, new.get("views", Map()))
@@ -233,8 +262,12 @@ def _note_requests(scene: Scene, now: int) -> None:
     for view in scene.true_topics:
         for range_id in sorted(view.logs):
             for segment_id, is_due in segments_due(scene.settings, view, range_id, now):
-                it = scene.history.segment(segment_id)
+                segment = scene.history.segment(segment_id)
+                # The topic's policy may have changed since this view, so exceeding the view's
+                # limits is not yet a request. The vnode's step decides that.
                 if needs_policy(scene.history.terms, view, range_id):
-                    scene.change(changes.exceed_limits(it, limits_of(scene.settings, view), is_due))
+                    scene.change(
+                        changes.exceed_limits(segment, limits_of(scene.settings, view), is_due)
+                    )
                 else:
-                    scene.change(changes.request_removal(it, is_due))
+                    scene.change(changes.request_removal(segment, is_due))

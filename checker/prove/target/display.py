@@ -1,4 +1,12 @@
-"""A counterexample in a few lines: the event, what the step read and changed, and what it sent."""
+"""Formats a counterexample: the event, what the step read and changed, and what it sent.
+
+The values of a path are symbolic, so each integer is looked up in the solver's model. A first model
+often has arbitrary large numbers. `counterexample_json` therefore asks the solver for a simpler
+one, with numbers from 0 to 9 and with segments to which little has happened.
+
+Brokers are shown as b1, b2 and so on, further disks of b1 as b1' and b1'', clients as p1 and p2,
+and segment 3 of range 0 as r0/s3.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -28,9 +36,10 @@ _LEFT_OUT = {"settings", "name", "frontend", "asker", "first_disks", "tokens", "
 _LEFT_OUT |= {"attributes", "keyspace_size", "key_start", "key_end", "next_range_seq"}
 """Fields that would only make the lines longer."""
 _EMPTY = {"{}", "()", "any"}
+# The largest number that a counterexample should have, so that each is one digit.
 SMALL = 9
 MOST_SEGMENTS = 3
-"""The history of so many segments is shown."""
+"""The most segments whose history is shown, to keep the report short."""
 
 
 class _Printer:
@@ -51,13 +60,17 @@ class _Printer:
         return self.terms[term]
 
     def _place(self, known: list[int], value: Any) -> int:  # noqa: ANN401 - an integer
-        """Number the values that stand for names, in the order in which they are shown."""
+        """Return the index of an integer's value in `known`, and append the value if it is new.
+
+        This numbers brokers, disks and clients in the order in which they are shown.
+        """
         number = self.value_of(smt_term(value))
         if number not in known:
             known.append(number)
         return known.index(number)
 
     def _string(self, value: AnyString) -> str:
+        """Format a symbolic string as the text that it encodes, or else as a client's name."""
         plain = string_of(self.value_of(smt_term(value.code)))
         return plain or f"p{self._place(self._clients, value.code) + 1}"
 
@@ -98,6 +111,7 @@ class _Printer:
         return to if isinstance(to, str) else f"b{self._place(self._brokers, to) + 1}"
 
     def _stretch(self, value: Segment | Span | Run) -> str:
+        """Format a value that covers a range of offsets: a segment, a span or some records."""
         if isinstance(value, Run):
             pieces = (
                 f"{self._offsets(it.first, it.first + it.length)} of {self.text(it.source)}"
@@ -118,9 +132,11 @@ class _Printer:
         return f"<{where}: {extent}, {seal}, {self.text(value.moves)} moves>"
 
     def _offsets(self, start: int, end: int) -> str:
+        """Format a half-open range of offsets."""
         return f"[{self.text(start)}, {self.text(end)})"
 
-    def _collection(self, value: Any) -> str:  # noqa: ANN401 - as above
+    def _collection(self, value: Any) -> str:  # noqa: ANN401 - of any type
+        """Format a dataclass, map, tuple or set. A value that the step never read is "any"."""
         if is_dataclass(value):
             return self._record(type(value), _fields_of(value))
         if isinstance(value, Map):
@@ -132,12 +148,14 @@ class _Printer:
         return "any" if isinstance(value, AnySet) else type(value).__name__
 
     def _record(self, kind: type, values: Mapping[str, object]) -> str:
+        """Format a dataclass as `Name(field=value, ...)`, or as "any" if no field was read."""
         if not values and field_types(kind):
             return "any"
         shown = (f"{name}={text}" for name, text in self._texts(kind, values).items())
         return f"{kind.__name__}({', '.join(shown)})"
 
     def _texts(self, kind: type, values: Mapping[str, object]) -> dict[str, str]:
+        """Format each field that is worth showing, and return the texts by field name."""
         texts = {
             name: self.address(values[name]) if hint is Broker else self.text(values[name])
             for name, hint in field_types(kind).items()
@@ -149,29 +167,34 @@ class _Printer:
         """Format the fields of a node that are not empty."""
         return self._texts(node.__class__, _fields_of(node))
 
-    def history(self, it: AnySegment) -> str:
+    def history(self, segment: AnySegment) -> str:
         """Format what no node knows: the true state of a segment and of its listed copies."""
-        name = f"in truth, {self.text(it.id)}"
-        if not self.value_of(smtlib(it.is_opened)):
+        name = f"in truth, {self.text(segment.id)}"
+        if not self.value_of(smtlib(segment.is_opened)):
             return f"{name} was never opened"
-        said = [f"{name} has {self._offsets(it.start, it.written)} written"]
-        if self.value_of(smtlib(it.is_sealed)):
-            said.append(f"is sealed at {self.text(it.seal_end)}, has {self.text(it.moves)} moves")
-        if self.value_of(smtlib(it.is_expired)):
+        said = [f"{name} has {self._offsets(segment.start, segment.written)} written"]
+        if self.value_of(smtlib(segment.is_sealed)):
+            said.append(
+                f"is sealed at {self.text(segment.seal_end)}, has {self.text(segment.moves)} moves"
+            )
+        if self.value_of(smtlib(segment.is_expired)):
             said.append("has expired")
-        first, listed = (" ".join(map(self.text, disks)) for disks in (it.first, it.listed))
+        first, listed = (
+            " ".join(map(self.text, disks)) for disks in (segment.first, segment.listed)
+        )
         if first != listed:
             said.append(f"was opened on {first} but lists other disks now")
         copies = (
             f"{self.text(disk)} is {STATUSES[self.number(copy.status)].value} at"
             f" {self.text(copy.end)} and confirmed {self.text(copy.confirmed)}"
-            for disk in it.listed
-            for copy in [it.copy(disk)]
+            for disk in segment.listed
+            for copy in [segment.copy(disk)]
         )
         return f"{', '.join(said)}; {', '.join(copies)}"
 
 
 def _fields_of(value: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
+    """Return the fields of a dataclass. Of a lazy one, return only those read or changed."""
     if type(value) is Lazy:
         return {**value.lazy_drawn, **value.lazy_changes}
     return {each.name: getattr(value, each.name) for each in fields(value)}
@@ -197,6 +220,8 @@ def counterexample_json(
 
     `solve` returns a counterexample in which some further formulas hold, if there is one.
     """
+    # A wish is a formula that would make the example simpler, and `granted` has those that the
+    # solver could meet. A new model may show further integers, so repeat until all were tried.
     granted: list[str] = []
     tried: set[str] = set()
     while True:
@@ -210,6 +235,7 @@ def counterexample_json(
         if not granted:
             groups.append(_plain_histories(scene))
         with suppress(UndecidedError):
+            # Try a whole group at once, and halve it if it cannot be met.
             while groups:
                 wishes = groups.pop()
                 if found := solve([*granted, *wishes]):
@@ -219,7 +245,7 @@ def counterexample_json(
 
 
 def _plain_histories(scene: Scene) -> list[str]:
-    """Return the wishes that as little as possible has happened to each segment."""
+    """Return formulas that say that no named segment is sealed, moved or expired."""
     return [
         smtlib(wish)
         for it in map(scene.before.segment, scene.segment_ids)
@@ -228,6 +254,7 @@ def _plain_histories(scene: Scene) -> list[str]:
 
 
 def _described(name: str, scene: Scene, broken: Condition, printer: _Printer) -> dict[str, object]:
+    """Return the counterexample as JSON: lines for the inputs, the changes and the messages."""
     before = [f"{what}: {printer.text(value)}" for what, value in scene.arguments.items()]
     changes = []
     if scene.event is not None:
@@ -239,6 +266,8 @@ def _described(name: str, scene: Scene, broken: Condition, printer: _Printer) ->
         changes = [f"{field}: {new.get(field, 'none')}" for field in changed]
     if not scene.arguments:
         before += _histories(scene, printer)
+    # If a message's guarantee has failed, show only the messages of that kind. Equal messages to
+    # several nodes are shown once, with the first addressee.
     guaranteeing = [send for send in scene.sends if send.message.__class__ in GUARANTEES]
     blamed = [send for send in guaranteeing if guarantee_of(send.message.__class__) == broken]
     sent = {printer.text(message): to for to, message in reversed(blamed or scene.sends)}

@@ -1,4 +1,16 @@
-"""The obligations of a frontend: it passes on only what is true, to stores, vnodes and clients."""
+"""The obligations of a frontend: it passes on only what is true, to stores, vnodes and clients.
+
+A frontend changes no history variable. So its step has to keep the invariant of its own state, and
+the guarantees of the messages that it sends. For example, it may acknowledge offsets to a producer
+only because a `Stored` has guaranteed that this producer's batch is durable there.
+
+A *job* is a client's request in progress. A *part* is the job for those records of a batch that
+belong to one range (see `parts`), and a *head* is an active segment. Most steps get two jobs: one
+that the event may be about, and another one, which exposes a step that mixes jobs up.
+
+The same name gives the same unknown throughout a path. `build` calls a function that it gets for a
+field only when the step reads that field. `ascending(a, b)` means a <= b.
+"""
 
 from functools import partial
 from itertools import combinations, product
@@ -43,7 +55,10 @@ from malachi_model.spec.vocabulary import Cursor, Page, RangeId
 
 
 def a_job_keeps_its_request(history: History, key: RequestId, job: Job, asked: object) -> Formula:
-    """[TGT-36] A job has the id and the operation of its request, whose arguments are valid."""
+    """[TGT-36] A job has the id and the operation of its request, whose arguments are valid.
+
+    `key` is the id under which the frontend keeps the job, and `asked` is what the client sent.
+    """
     operation = job.operation
     if key != job.request:
         return False
@@ -69,6 +84,11 @@ def a_job_holds_no_records_back(page: Page) -> Formula:
 
 
 def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
+    """Return any valid job for an event of the class `kind`, with the fields in `fixed` as given.
+
+    The inner functions run lazily, after `job` is bound, so they can depend on its other fields.
+    """
+
     def operation() -> object:
         only = None if job.batch is None else Produce
         return arbitrary.operation(scene, f"{name}.operation", job.request, only, is_checked=True)
@@ -110,6 +130,8 @@ def _any_jobs(scene: Scene, kind: type) -> list[Job]:
     if kind is Tick:  # which is about all jobs
         return [job]
     if kind is Fenced:
+        # A `Fenced` names a segment and no request. So the other job is fencing a segment too: the
+        # same one, or one of another range. The clients are ordered, which makes them differ.
         is_shared = Varies.SHARED_CLOSINGS in scene.case.varies
         if is_shared:  # two heads with one id are the same, which saves paths
             head = listings.head(scene)
@@ -124,6 +146,7 @@ def _any_jobs(scene: Scene, kind: type) -> list[Job]:
         return [job, other]
     other = _any_job(scene, "other job", kind)
     request, known = other.request, (job.request, arbitrary.request(scene))
+    # Only here may two jobs share a client. Elsewhere different clients save paths.
     if kind is Stored:
         scene.draw.assume(lambda: request not in known)
     else:
@@ -132,6 +155,7 @@ def _any_jobs(scene: Scene, kind: type) -> list[Job]:
 
 
 def _wider_jobs(scene: Scene, job: Job, kind: type) -> list[Job]:
+    """Return up to two more jobs for sampling. Their ids differ from all others and the event's."""
     names = ("other job", "third job")[: scene.pick("the other jobs", 0, 1, 2)]
     others = [_any_job(scene, name, kind) for name in names]
     ids, asking = [other.request for other in others], arbitrary.request(scene)
@@ -168,6 +192,7 @@ def take_step(scene: Scene, kind: type) -> None:
         known = [event.message, *jobs] if kind is Request else jobs
         return next((each.operation for each in known if each.request == request), None)
 
+    # Only what the step has changed needs a claim: the lemmas cover the rest.
     if not is_kept(before, after, "views"):
         scene.require(a_view_is_kept_under_its_name, after.views)
     for request, job in after.jobs.items():
@@ -188,6 +213,7 @@ def take_step(scene: Scene, kind: type) -> None:
 
 
 def _require_job(scene: Scene, job: Job, new: dict[str, Any]) -> None:
+    """Claim those invariants of a job that depend on its changed fields, which are in `new`."""
     if new.keys() & {"request", "operation", "batch", "places"}:
         scene.require(parts.a_part_knows_its_places, scene.history, job)
     if new.keys() & {"segment", "operation"}:

@@ -1,6 +1,11 @@
-"""Runs of a whole cluster on plain values, with sizes just above the roles' large constants.
+"""Concrete runs of a whole cluster, with sizes just above the large constants of the roles.
 
-They prove nothing. Where the proof is undecided, they look for a run that breaks the theorem.
+This is boundary-value testing, for when the proof is undecided. For example, if a role keeps only
+`segments[-100:]`, the proof's three segments cannot show the bug, but a run with 102 segments can.
+The prover does not know what a constant limits, so it tries each constant in each *dimension*, such
+as the number of segments or the length of a batch.
+
+These runs prove nothing. They can only turn `unknown` into `refuted`.
 """
 
 import re
@@ -47,16 +52,17 @@ WIDEST = 64
 """A constant up to this one may also be a number of bits."""
 MOST_MESSAGES = 10_000
 """A request that causes more messages is taken for one that never ends."""
+# A large run has thousands of steps and huge values, so a report shows only its end, cut short.
 SHOWN_STEPS = 5
 LONGEST_LINE = 180
 
 
 class _EndError(Exception):
-    """Ends a run: at a breach, or because it takes too long."""
+    """Ends a run, because it has violated an invariant or takes too long."""
 
 
 class Run:
-    """One client and a cluster without faults. Each step is judged."""
+    """A cluster without faults and one client. The invariants are checked after each step."""
 
     def __init__(self, roles: Roles, deadline: float) -> None:
         self.roles, self.deadline = roles, deadline
@@ -96,6 +102,7 @@ class Run:
         self.produce()
 
     def _do(self, action: Action) -> None:
+        """Take one step. Raises _EndError at the deadline, or if an invariant on records fails."""
         if time.process_time() > self.deadline:
             raise _EndError
         played = self.network.do(action)
@@ -108,34 +115,40 @@ class Run:
 
 
 def _distant_requests(run: Run, distance: int) -> None:
+    """Produce under request numbers that are about `distance` apart, which a role may confuse."""
     # A limit may be written as a modulus, as a mask, or as the first number that is too large.
     for number in (1, distance - 2, distance - 1, distance, distance + 1):
         run.produce(number=number)
 
 
 def _high_offsets(run: Run, first: int) -> None:
+    """Write, read and roll in a range whose offsets and segment numbers begin at `first`."""
     run.form_cluster(first=first)
     run.produce()
     run.read_and_roll(FEW)
 
 
 def _long_record(run: Run, size: int) -> None:
+    """Write, read and roll with a record whose key, value and header have `size` bytes each."""
     run.produce(Record(b"k" * size, b"v" * size, ((b"h", b"h" * size),)))
     run.read_and_roll(FEW)
 
 
 def _many_replicas(run: Run, replicas: int) -> None:
+    """Write, read and roll with this many replicas."""
     run.form_cluster(replicas)
     run.produce()
     run.read_and_roll(FEW)
 
 
 def _long_batch(run: Run, records: int) -> None:
+    """Write, read and roll with a batch of this many records."""
     run.produce(*(Record(b"k", b"%d" % n) for n in range(records)))
     run.read_and_roll(records)
 
 
 def _many_segments(run: Run, segments: int) -> None:
+    """Fill and seal this many segments, and then read them."""
     for _ in range(segments):
         run.produce()
         run.ask(Roll(ROOT))
@@ -178,7 +191,7 @@ def planned_runs() -> Iterator[tuple[Dimension, int]]:
 
 
 def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, Any]:
-    """Play the runs up to the first breach. Return a result as JSON: refuted, or else unknown."""
+    """Try the runs up to the first violation. Return a result as JSON: refuted, or unknown."""
     started, result = time.process_time(), crashed_result(LARGE_RUNS, "no run breaks the theorem")
     for dimension, size in planned_runs():
         run = Run(roles, started + timeout)

@@ -66,11 +66,11 @@ _FILES = {
 }
 """What the proof depends on, beside the rules and the solver."""
 SAMPLED_PATHS = 3000
-"""So many paths with wider bounds are drawn after an edit, in all."""
+"""The total budget of paths with wider bounds that are sampled after an edit."""
 MOST_TIMES = 3
-"""The sample of a small obligation has at most so many times the paths of its proof."""
+"""A sample has at most this many times the paths of its proof, which keeps small ones cheap."""
 NEW_PATHS, FEW_PATHS = 500, 150
-"""What a new obligation is taken to have, and any at least."""
+"""For sharing out the budget: the paths assumed of a new obligation, and the least for any."""
 
 
 def _used_definitions(sources: Mapping[str, bytes]) -> dict[str, Definition]:
@@ -91,18 +91,20 @@ def _used_definitions(sources: Mapping[str, bytes]) -> dict[str, Definition]:
 
 
 def _hash_of_rules(rules: Mapping[str, Definition]) -> str:
+    """Return one hash of all definitions, which does not depend on their order."""
     lines = (f"{name if is_plain_name(name) else ''} {each.form}" for name, each in rules.items())
     return hash_of_text("\n".join(sorted(lines)))
 
 
 def _hash_of_files(patterns: Sequence[str]) -> str:
+    """Return one hash of the code in the matching files, without comments and docstrings."""
     paths = sorted(path for pattern in patterns for path in INSTALLED.glob(pattern))
     texts = (path.read_text("utf-8-sig") for path in paths if not path.name.startswith("."))
     return hash_of_text(" ".join(hash_of_tree(parse_stripped(it, is_typed=True)) for it in texts))
 
 
 class _Record(NamedTuple):
-    """The content of the file, without its seal."""
+    """The content of `last_proof.json`, without the checksum (`seal`) over it."""
 
     source: dict[str, str]
     """The hash of each part of the source that was proved."""
@@ -150,6 +152,11 @@ class LastProof:
             self._find_edit_of_rules(record.source.get(RULES))
 
     def _find_edit_of_rules(self, proved: str | None) -> None:
+        """Work out which definitions differ from the rules whose hash is `proved`.
+
+        If a recorded version of the rules has that hash, the differences from it go into `edited`.
+        Otherwise the proved code is unknown, and all obligations have to be repeated.
+        """
         new, suspects = self._rules, set[str]()
         for read_sources in (recorded_sources, sources_before_last_edit):
             old = _used_definitions(read_sources())
@@ -198,9 +205,14 @@ class LastProof:
         return list(dict.fromkeys(self.running(obligations) + (known if self._touches_all else [])))
 
     def samples(self, obligations: Collection[str]) -> list[str]:
-        """Name the samples with wider bounds for an edit of the rules, among some obligations."""
+        """Share the budget of sampled paths among the obligations that an edit affects.
+
+        Returns the names under which workers are asked for the samples, the largest weight first.
+        There are none without a record, or if only the prover has changed.
+        """
         if not self.calls or self.edited <= {PROVER}:
             return []
+        # Only the steps of roles are sampled, and not the lemmas.
         steps = [name for name in obligations if " gets " in name]
         paths = {
             it: max(FEW_PATHS, self._paths.get(it, NEW_PATHS))
@@ -224,6 +236,11 @@ class LastProof:
         return (f"{name} {what}" for name, what in self._unaccepted_uses())
 
     def _unaccepted_uses(self) -> Iterator[tuple[str, str]]:
+        """Yield each definition whose dependence on the bounds is not the accepted one, and why.
+
+        `uniformity.bounded_parts` finds the code that may treat large inputs differently. The
+        record has the hashes of the parts that a maintainer has accepted.
+        """
         for name, definition in self._rules.items():
             accepted = self._uniform.get(name, ())
             uses = bounded_parts(definition.node)
@@ -240,7 +257,11 @@ class LastProof:
 
 
 def _shows_in_calls(name: str, node: ast.AST, *, is_new: bool) -> bool:
-    """Whether an edited definition matters only to obligations that call an edited function."""
+    """Whether an edited definition matters only to obligations that call an edited function.
+
+    If so, the recorded calls tell which obligations to repeat. That is true of a plain function or
+    property of a role, and of a new constant or import, which only edited code can use.
+    """
     word = name.rpartition(".")[2]
     if not is_plain_name(name):
         return False

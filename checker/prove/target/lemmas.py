@@ -1,7 +1,18 @@
-"""The obligations about histories alone: how the induction begins, goes on, and what it yields.
+"""The obligations that are about the history variables alone, and run no step of a role.
 
-Each change of `changes` keeps the invariant. It also keeps true what any message in flight and the
-state of any other node guarantee, which is why a step need not look at those.
+They are the three parts of a proof by induction:
+
+1. `form_the_cluster`: the invariant holds in the first state.
+2. `keep_everything`: each permitted change (see `changes`) keeps the invariant.
+3. `conclude`: the invariant implies the theorem.
+
+The second part also shows *stability*, in the sense of rely-guarantee reasoning: a change keeps
+true the guarantee of any message in flight, and the invariant of any other node's state. For
+example, a `Holds` that was true when it was sent is still true after the segment is sealed. That is
+why the obligation of a step need not look at other nodes or at the network.
+
+`scene.before` is the history before the change, and `scene.history` is the one after it. The same
+name gives the same unknown throughout a path.
 """
 
 from collections.abc import Callable, Mapping
@@ -46,44 +57,56 @@ from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placemen
 
 
 def _any_segment(scene: Scene, name: str) -> AnySegment:
+    """Return the history of an arbitrary segment before the change, and assume its invariant."""
     return scene.before.segment(listings.segment_id(scene, name))
 
 
 def _any_disk(scene: Scene, name: str) -> Disk:
+    """Return an arbitrary disk, and assume the invariant of its copies."""
     disk = Disk(cast("Broker", scene.integer(f"{name}.broker")), scene.integer(f"{name}.disk"))
     scene.consider(disk)
     return disk
 
 
 def _any_replicas(scene: Scene) -> tuple[Disk, ...]:
+    """Return a replica set of arbitrary disks, which need not differ."""
     return tuple(_any_disk(scene, f"replica {n}") for n in range(scene.bounds.replicas))
 
 
 # Each change, with any values.
 
 
-def _write(scene: Scene, it: AnySegment) -> Changed:
-    return changes.write_batch(it, _any_disk(scene, "store"), arbitrary.request(scene, "written"))
+def _write(scene: Scene, segment: AnySegment) -> Changed:
+    """Let any disk write the batch of any request into the segment."""
+    return changes.write_batch(
+        segment, _any_disk(scene, "store"), arbitrary.request(scene, "written")
+    )
 
 
-def _change_copy(scene: Scene, it: AnySegment) -> Changed:
+def _change_copy(scene: Scene, segment: AnySegment) -> Changed:
+    """Give any disk's copy any status, end and move. Allowing damage covers the most changes."""
     status, end, move = (scene.integer(f"changed.{each}") for each in ("status", "end", "move"))
     scene.assume(ascending(OPEN, status, REMOVED))
     new = CopyHistory(status, end, 0, move)
-    return changes.change_copy(it, _any_disk(scene, "store"), new, is_damage=True)
+    return changes.change_copy(segment, _any_disk(scene, "store"), new, is_damage=True)
 
 
-def _open(scene: Scene, it: AnySegment) -> Changed:
-    scene.consider(changes.predecessor(it.id))
-    return changes.open_segment(it, scene.integer("changed.start"), _any_replicas(scene))
+def _open(scene: Scene, segment: AnySegment) -> Changed:
+    """Open the segment at any offset and on any disks."""
+    scene.consider(changes.predecessor(segment.id))
+    return changes.open_segment(segment, scene.integer("changed.start"), _any_replicas(scene))
 
 
-def _seal(scene: Scene, it: AnySegment) -> Changed:
-    return changes.seal_segment(it, scene.integer("changed.end"), scene.integer("now"))
+def _seal(scene: Scene, segment: AnySegment) -> Changed:
+    """Seal the segment at any offset and time."""
+    return changes.seal_segment(segment, scene.integer("changed.end"), scene.integer("now"))
 
 
-def _exceed(scene: Scene, it: AnySegment) -> Changed:
-    return changes.exceed_limits(it, any_of_type(scene, RetentionPolicy, "changed"), is_over=True)
+def _exceed(scene: Scene, segment: AnySegment) -> Changed:
+    """Record that the segment exceeds some arbitrary retention limits."""
+    return changes.exceed_limits(
+        segment, any_of_type(scene, RetentionPolicy, "changed"), is_over=True
+    )
 
 
 CHANGES: Mapping[str, Callable[[Scene, AnySegment], Changed]] = {
@@ -104,13 +127,17 @@ BY_A_VNODE = ("a segment opens", "a segment is sealed", "a replica moves", "segm
 
 
 def keep_everything(name: str, scene: Scene) -> None:
-    """Claim that a change keeps one thing true. Each execution path takes another."""
+    """Claim that the change called `name` keeps true whatever was true before it.
+
+    The change's preconditions are assumed. Each execution path then picks one thing to keep: the
+    invariant, a part of a node's state, or the guarantee of one kind of message.
+    """
     scene.case = Case("one segment", Varies.GAPS | RETENTION, 1, 1)
-    it = _any_segment(scene, "changed")
-    changed = CHANGES[name](scene, it)
+    segment = _any_segment(scene, "changed")
+    changed = CHANGES[name](scene, segment)
     scene.assume(*(each.formula for each in changed.conditions))
     scene.history = replace(changed.history, given={})  # that inputs stay true is to be shown
-    scene.assume(*scene.invariant_of(it.id))
+    scene.assume(*scene.invariant_of(segment.id))
     kinds = list(GUARANTEES)
     kept = scene.pick("it keeps", "the invariant", "a copy", "a pending answer", "a log", *kinds)
     if isinstance(kept, type):
@@ -119,7 +146,7 @@ def keep_everything(name: str, scene: Scene) -> None:
         _require_invariant(scene)
     elif kept == "a log":
         # The vnode that makes a change shows in its own step that it lists the result.
-        scene.assume(name not in BY_A_VNODE or negation(equal(it.key[0], ROOT.seq)))
+        scene.assume(name not in BY_A_VNODE or negation(equal(segment.key[0], ROOT.seq)))
         log = current_log(scene, "log", ROOT, 1)
         scene.require(a_vnode_lists_the_history, scene.history, ROOT, log)
     elif kept == "a pending answer":
@@ -129,11 +156,13 @@ def keep_everything(name: str, scene: Scene) -> None:
             store_steps.a_pending_answer_waits_for_its_batch, scene.history, segment_id, waiter
         )
     else:
-        _keep_copy(scene, it, is_by_store=name in BY_A_STORE)
+        _keep_copy(scene, segment, is_by_store=name in BY_A_STORE)
 
 
 def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
+    """Claim that a change keeps true what any store knows of its copy, and of being primary."""
     segment_id, disk = listings.segment_id(scene, range_id=ROOT), _any_disk(scene, "bystander")
+    # The store that makes the change shows this for the changed copy in its own step.
     if is_by_store:
         is_own = same_disk(disk, _any_disk(scene, "store"))
         scene.assume(negation(all_of(is_own, all_equal(changed.key, key_of(segment_id)))))
@@ -146,9 +175,11 @@ def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
 
 
 def _keep_guarantee(scene: Scene, kind: type) -> None:
+    """Claim that any message of a kind that kept its guarantee before the change still does."""
     to: Any = scene.integer("addressee")
     segment_id = listings.segment_id(scene, range_id=ROOT)
     message: Message
+    # Only three results say anything about records: offsets, a page, and the parts of a batch.
     if kind is Response:
         first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
         _, record = scene.one_of(Piece(segment_id, first, 1))
@@ -166,13 +197,16 @@ def _keep_guarantee(scene: Scene, kind: type) -> None:
 
 
 def _require_invariant(scene: Scene) -> None:
-    it, other = (scene.history.segment(_any_segment(scene, name).id) for name in ("any", "another"))
+    """Claim the invariant after the change, for any segment, disk and second segment."""
+    segment, other = (
+        scene.history.segment(_any_segment(scene, name).id) for name in ("any", "another")
+    )
     disk = _any_disk(scene, "any")
     for part in invariant.OF_A_SEGMENT:
-        scene.require(part, it)
+        scene.require(part, segment)
     for copy_part in invariant.OF_A_COPY:
-        scene.require(copy_part, it, disk)
-    scene.require(invariant.segments_share_no_offset, it, other)
+        scene.require(copy_part, segment, disk)
+    scene.require(invariant.segments_share_no_offset, segment, other)
 
 
 def form_the_cluster(scene: Scene) -> None:
@@ -181,9 +215,11 @@ def form_the_cluster(scene: Scene) -> None:
         scene.before, base=lambda name, *_: False if name.startswith("is_") else 0
     )
     _require_invariant(scene)
-    it = scene.history.segment(_any_segment(scene, "any").id)
-    scene.require(store_steps.a_disk_has_the_written_records, it, _any_disk(scene, "any"), None)
-    scene.require(a_vnode_lists_the_history, scene.history, it.id.range_id, Log())
+    segment = scene.history.segment(_any_segment(scene, "any").id)
+    scene.require(
+        store_steps.a_disk_has_the_written_records, segment, _any_disk(scene, "any"), None
+    )
+    scene.require(a_vnode_lists_the_history, scene.history, segment.id.range_id, Log())
     name = scene.pick("the vnode", OWNER, SUCCESSOR)
     vnode = scene.call(first_state, settings=scene.settings, name=name)
     scene.require(a_first_vnode_lists_nothing, scene.settings, name, vnode)
@@ -199,15 +235,15 @@ def a_first_vnode_lists_nothing(settings: Settings, name: str, vnode: Vnode) -> 
 
 def conclude(scene: Scene) -> None:
     """Claim that the invariant implies the theorem."""
-    it, other, end = (
+    segment, other, end = (
         _any_segment(scene, "any"),
         _any_segment(scene, "another"),
         scene.integer("end"),
     )
-    scene.assume(it.is_opened, ascending(it.start + 1, end), it.is_durable(end))
-    scene.require(invariant.a_durable_record_stays_stored, it, end)
-    scene.require(invariant.a_durable_record_lies_below_the_seal, it, end)
-    scene.require(invariant.no_other_segment_has_its_offset, it, end, other)
+    scene.assume(segment.is_opened, ascending(segment.start + 1, end), segment.is_durable(end))
+    scene.require(invariant.a_durable_record_stays_stored, segment, end)
+    scene.require(invariant.a_durable_record_lies_below_the_seal, segment, end)
+    scene.require(invariant.no_other_segment_has_its_offset, segment, end, other)
 
 
 CONCLUSION = "the theorem is concluded"

@@ -1,4 +1,16 @@
-"""Any segment, log or topic. Wherever one of them occurs, a vnode has once listed it so."""
+"""Generators of arbitrary segments, logs and topics, as they occur in views and messages.
+
+Metadata at a node or in a message may be outdated, but it is never invented. So each generator
+assumes that a vnode once recorded (*listed*) the value in just this form, and `closure` shows that
+steps keep this true. For example, a frontend may hold segment 3 as active although it has long been
+sealed, but the segment's start and replicas are then those with which it was opened.
+
+A *log* is the list of segments of one range. A *head* is an active segment. A partial (*brief*)
+view omits some segments, and counts them in `omitted`.
+
+Each unknown and each choice has a name, and the same name gives the same value throughout a path.
+`scene.consider` assumes the invariant of a segment, and `scene.give` marks a value as an input.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -57,11 +69,15 @@ def disk_on(scene: Scene, name: str, broker: Broker) -> Disk:
 
 
 def first_disks(scene: Scene, name: str = SUBJECT) -> tuple[Disk, ...]:
-    """Return the replicas of a head. Brokers are numbered so that these are 1, 2 and so on."""
+    """Return the replicas of an active segment. By symmetry, they are on brokers 1, 2 and so on."""
     return _replicas(scene, name, "the brokers of a head")
 
 
 def _replicas(scene: Scene, name: str, choice: str) -> tuple[Disk, ...]:
+    """Return a replica set with any disks on all brokers but the last, which is the spare.
+
+    Sampling with wider bounds also tries other brokers and orders, under the name `choice`.
+    """
     usual, without_first = scene.brokers[:-1], scene.brokers[1:]
     brokers = scene.widen(choice, usual, (*usual[1:], usual[0]), without_first[::-1])
     if scene.case is WITH_MEMBERS and scene.may("the newcomer is listed"):
@@ -75,6 +91,7 @@ def start_of(scene: Scene, name: str = SUBJECT) -> int:
 
 
 def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_sealed: bool) -> Segment:
+    """Return any segment with this id and start, and assume that a vnode once recorded it."""
     seal, moves = None, 0
     if is_sealed:
         seal = build(scene, Seal, f"{name}.seal", end=start + scene.integer(f"{name} length", 0))
@@ -114,6 +131,7 @@ def past_log(scene: Scene, name: str, range_id: RangeId, most: int, omitted: int
     count = scene.pick(f"the segments of {name}", *range(most + 1))
     has_head = count > 0 and scene.may(f"{name} has a head")
     seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
+    # `edge` is where the next segment starts: at the previous seal, or later if some are omitted.
     segments, edge = [], start
     for place, gap in enumerate(_gaps(scene, name, count, omitted)):
         if is_symbolic(gap):
@@ -132,7 +150,10 @@ def past_log(scene: Scene, name: str, range_id: RangeId, most: int, omitted: int
 
 
 def _gaps(scene: Scene, name: str, count: int, omitted: int) -> list[int]:
-    """Return how many segments are left out before each one that is shown."""
+    """Return how many segments are omitted before each of the `count` that are shown.
+
+    The gaps add up to `omitted`, which is either the concrete 0 or an unknown.
+    """
     if not is_symbolic(omitted):
         return [0] * count
     if count == 0:
@@ -147,7 +168,7 @@ def _gaps(scene: Scene, name: str, count: int, omitted: int) -> list[int]:
 
 
 class Block(NamedTuple):
-    """A range. Its parents are counted from the first range of its topic."""
+    """The keys of a range, and its ancestors as indexes into the `blocks` of its `Shape`."""
 
     key_start: int
     key_end: int
@@ -155,10 +176,10 @@ class Block(NamedTuple):
 
 
 class Shape(NamedTuple):
-    """The ranges that a name has had."""
+    """The ranges that a topic name has had, in the order of their creation."""
 
     deleted: int
-    """So many belonged to topics that are deleted."""
+    """How many ranges belonged to earlier, deleted topics of this name. Their logs remain."""
     blocks: tuple[Block, ...]
 
 
@@ -190,7 +211,8 @@ def topic(
 ) -> Topic:
     """Return any topic. Its shape, and each of its logs, is chosen when a step reads it.
 
-    It may be a brief view, unless `whole_log` makes its logs.
+    `name` prefixes the names of the unknowns, and `called` is the topic's own name. If `whole_log`
+    is given, it generates the logs, and they omit no segment.
     """
     chosen: dict[int, Log] = {}
 
@@ -205,7 +227,9 @@ def topic(
         return SHAPES[scene.vary(Varies.RANGES, f"{name} is", *shapes)]
 
     def read(range_id: RangeId, field: str) -> object:
+        """Return a field of a range's log, and choose the whole log on the first call."""
         if range_id.seq not in chosen:
+            # The bound on segments is for the whole topic, so the logs share it.
             listed = sum(len(log.segments) for log in chosen.values())
             most = most_segments(scene.case, scene.bounds) - listed
             any_log = whole_log or partial(past_log, omitted=omitted(range_id))
@@ -233,6 +257,12 @@ def topic(
 
 
 def _metadata(scene: Scene, name: str, called: TopicName, shape: Shape) -> Metadata:
+    """Return the metadata of a topic with this shape.
+
+    A range that was split or merged is sealed, and all others share the topic's state. The keys of
+    each range are also noted in `scene.owned`, from which `parts` divides a batch.
+    """
+
     def state() -> State:
         return scene.vary(Varies.RANGES, f"{name} state", *list(State))
 

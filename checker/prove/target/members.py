@@ -1,4 +1,7 @@
-"""Any brokers that have joined or retired. They matter only for who is chosen."""
+"""Generators of the cluster's membership: the brokers that have joined or retired.
+
+Membership affects only which brokers are chosen as replicas, so most cases leave it unchanged.
+"""
 
 from malachi_model.checker.prove.target.listings import disk_on
 from malachi_model.checker.prove.target.narrowing import Varies
@@ -11,7 +14,7 @@ from malachi_model.spec.vocabulary import Attributes, Broker
 
 
 def possible_brokers(scene: Scene) -> tuple[Broker, ...]:
-    """Return the first brokers, and if the case varies the members, one that can join."""
+    """Return the original brokers, and one that may join if the case varies the membership."""
     if Varies.MEMBERS not in scene.case.varies:
         return scene.brokers
     return (*scene.brokers, scene.newcomer)
@@ -25,6 +28,8 @@ def enough_brokers_stay_in_service(scene: Scene, membership: Membership) -> Form
 
 @makes(Membership)
 def _membership(scene: Scene, name: str) -> Membership:
+    """Return a membership in which one broker may have joined, and up to two have retired."""
+
     def has_grown() -> bool:
         return scene.vary(Varies.MEMBERS, f"{name} has grown", False, True)
 
@@ -37,6 +42,7 @@ def _membership(scene: Scene, name: str) -> Membership:
         if not scene.vary(Varies.MEMBERS, f"{name} has shrunk", False, True):
             return frozenset()
         first, spare = scene.widen(f"{name} lacks", *scene.brokers), scene.brokers[-1]
+        # There is one spare broker, so a second broker can retire only after another has joined.
         return frozenset({first, spare} if has_grown() else {first})
 
     return scene.give(build(scene, Membership, name, added=added, retired=retired))

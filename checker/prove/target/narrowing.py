@@ -1,7 +1,17 @@
-"""All that narrows the inputs of the proof. Whatever is not named here takes every value.
+"""The small-scope bounds of the proof: everything that restricts its inputs is listed here.
 
-`typed.build` refuses to narrow a field that this module does not list with its present type. So a
-new field, and a field whose type has grown, is never left at the values that the proof knew.
+Integers are unbounded, but each shape of a state needs execution paths of its own. So the proof
+limits, or *narrows*, what one step sees. It assumes that the roles treat larger inputs alike, and
+`guards` and `uniformity` look for signs that they do not. There are three kinds of bounds:
+
+- `TYPES` describes the bounds on every value of a type, such as two elements in a tuple.
+- `FIELDS` lists the fields that get hand-written values. `typed.build` refuses to narrow a field
+  that is not listed with its current type, so a new or changed field is never left at old values.
+- `CASES` divides a costly obligation into cases, each of which varies only some aspects (`Varies`).
+  For example, one case has several segments in one range, and another has split and merged ranges
+  with one segment. A combination that no case varies together is not proved.
+
+`prove --protocol target -v` prints these bounds.
 """
 
 from collections.abc import Iterator, Mapping
@@ -62,6 +72,8 @@ class Bounds(NamedTuple):
     """The most segments of a topic that a step sees."""
 
 
+# A cursor counts through a range's ancestors and then the range. A merged range has three
+# ancestors, so 4 is past them all.
 MOST_SOURCES = 4
 QUORUM_SIZES = (1, 2, 3, 4, 5)
 """The numbers of replicas for which the functions that count a majority are proved."""
@@ -221,7 +233,7 @@ FIELDS: Mapping[str, Mapping[type, Mapping[str, Any]]] = {
 
 
 class Varies(Flag):
-    """What a case of a costly obligation leaves open."""
+    """The aspects of the inputs that a case may vary. An aspect that is not varied is fixed."""
 
     RANGES = auto()
     """Otherwise a topic is new, and not sealed."""
@@ -491,10 +503,12 @@ def most_entries(case: Case) -> int:
 
 
 def _words(some: Varies) -> str:
+    """Return the names of some aspects as a list in lower case, such as "ranges, age limits"."""
     return ", ".join(str(each.name).lower().replace("_", " ") for each in some) or "nothing"
 
 
 def _case_text(case: Case, bounds: Bounds) -> str:
+    """Describe a case for `prove -v`. It names the varied aspects, or the fixed ones if fewer."""
     fixed = ~case.varies
     said = f"all but {_words(fixed)}" if len(fixed) < len(case.varies) else _words(case.varies)
     sizes = counted(most_segments(case, bounds), "segment"), counted(case.elements, "element")

@@ -1,7 +1,11 @@
-"""The parts of a batch whose keys fall into several ranges.
+"""The parts into which a frontend divides a batch whose keys fall into several ranges.
 
-The history gives the id `client#n` those records of a request whose keys the range n owns. A range
-keeps its keys, so an id means the same records whenever a frontend makes it, and with any view.
+Each part is produced as a request of its own, under the id `client#n` for range n. For example, if
+records 0 and 2 of p1's batch belong to range 1, then the part `p1#1` has the *places* (0, 2). The
+proof has to show that the offsets reported for a part are those of the records at these places.
+
+The history defines the records of `client#n` as those whose keys range n owns. A range never
+changes its keys, so the id means the same records whenever a frontend makes it, with any view.
 """
 
 from functools import partial
@@ -35,7 +39,12 @@ def a_finished_part_is_true(history: History, batch: RequestId, part: Part) -> F
 
 
 def named_for_a_part(scene: Scene, request: RequestId, range_id: RangeId) -> RequestId:
-    """Return a request with letters for its client. Let the history know its part in a range."""
+    """Prepare a request for `RequestId.part_for`, and define its part for a range in the history.
+
+    `part_for` formats the client's name, which is impossible for a symbolic string. So this returns
+    the request with a concrete client name, and assumes that the resulting id stands for the
+    records whose keys the range owns.
+    """
     for number, (whole, records) in enumerate(scene.batches):
         if whole is request:
             named = RequestId(f"client{number}", request.number)
@@ -49,12 +58,14 @@ def named_for_a_part(scene: Scene, request: RequestId, range_id: RangeId) -> Req
 
 
 def _keep_apart(scene: Scene, part: RequestId, whole: RequestId) -> None:
+    """Assume that a new part's client differs from that of its batch and of every job."""
     others = (whole, *getattr(scene.states[0], "jobs", ()))
     scene.draw.assume(lambda: all(other.client != part.client for other in others))
 
 
 def any_places(scene: Scene, name: str, part: RequestId, batch: RequestId) -> tuple[int, ...]:
-    """Return the places that the records of a part have in a batch."""
+    """Return any indexes that the records of a part have in its batch."""
+    # If the part's records are already chosen, there is one place for each of them.
     count = next((len(records) for whole, records in scene.batches if whole is part), None)
     if count is None:
         count = scene.pick(f"the length of {name}", *range(1, scene.case.elements + 1))
@@ -69,12 +80,13 @@ def any_finished_part(scene: Scene, name: str, batch: RequestId) -> Part:
     request = arbitrary.request(scene, f"{name} request")
 
     def result() -> Placement | Unavailable:
+        """Return a failure, or any offsets at which the part is assumed to be stored."""
         if not scene.may(f"{name} is placed"):
             return Unavailable()
-        it = scene.before.segment(listings.segment_id(scene, f"{name} segment"))
+        segment = scene.before.segment(listings.segment_id(scene, f"{name} segment"))
         first = Offset(scene.integer(f"{name}.first"))
-        scene.assume(is_stored_at(scene.before, it, request, first))
-        return Placement(it.id.range_id, first, Offset(first + len(part.places) - 1))
+        scene.assume(is_stored_at(scene.before, segment, request, first))
+        return Placement(segment.id.range_id, first, Offset(first + len(part.places) - 1))
 
     places = partial(any_places, scene, f"{name}.places", request, batch)
     part: Part = build(scene, Part, name, places=places, result=result)

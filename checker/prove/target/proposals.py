@@ -1,7 +1,9 @@
-"""Any head that a vnode has proposed.
+"""Generators and invariants of a vnode's proposals.
 
-The history does not know it, and nothing is assumed of its id, its start and its disks. So the
-vnode has to choose the head afresh when it opens it.
+Before a vnode opens an active segment (a *head*), it proposes the segment, and waits until a
+majority of the disks replies with `Present`. The history does not record proposals, and the proof
+assumes nothing of a proposal's id, start and disks. So the proof passes only if the vnode
+establishes the conditions for opening a segment at the moment when it opens it.
 """
 
 from functools import partial
@@ -35,11 +37,13 @@ def a_proposal_is_kept_under_its_range(proposals: Map[RangeId, Proposal]) -> For
 
 
 def _are_frontends(history: History, waiting: Waiting) -> Formula:
+    """Whether none of the nodes that wait for a proposal is a coordinator."""
     return all_of(*(negation(history.is_coordinator(node)) for node, _ in waiting))
 
 
 def any_proposals(scene: Scene, kind: type) -> Map[RangeId, Proposal]:
     """Return the proposals of any vnode that gets an event of a kind."""
+    # Unless the case varies proposals, there is one only where the event is a reply to it.
     count = int(kind is Present)
     if Varies.PROPOSALS in scene.case.varies:
         count = scene.pick("the proposals", *range(most_entries(scene.case) + 1))
@@ -49,6 +53,7 @@ def any_proposals(scene: Scene, kind: type) -> Map[RangeId, Proposal]:
 
 @makes(Proposal)
 def _proposal(scene: Scene, name: str) -> Proposal:
+    """Return any proposal, or in most cases one with one waiter that lacks only b1's reply."""
     is_any = Varies.PROPOSALS in scene.case.varies
 
     def waiting() -> Waiting:
@@ -71,6 +76,7 @@ def _proposal(scene: Scene, name: str) -> Proposal:
 
 
 def _head(scene: Scene, name: str) -> Segment:
+    """Return a proposed segment with any id. Nothing says that a vnode has recorded it."""
     replicas = listings.first_disks(scene, name)
     if received(scene.event, Present):  # which opens the head on whichever brokers were chosen
         replicas = tuple(

@@ -1,8 +1,18 @@
-"""What it means that a removal was requested. These conditions call no function of the roles.
+"""Conditions that trace each removal of records back to a client's request.
 
-They follow an operator's command from its client to the metadata of the topic. So a view lacks a
-range only if a client has deleted its topic, and names only a policy that a client has bound. That
-is what `segments_due` reads.
+The theorem allows a record to disappear once its removal is requested. If the proof took the
+vnode's word for that, a vnode that deleted topics by itself would pass. So these conditions follow
+a command along its whole way, without calling any function of the roles:
+
+1. A frontend sends a command to a vnode only if a client has sent that command.
+2. A vnode applies the command at most once, and only to the version of the topic that it names.
+3. A range leaves the metadata only by `DeleteTopic`, and a policy changes only by a binding.
+
+Hence a view lacks a range only if a client has deleted the topic, and names only a policy that a
+client has bound. `segments_due` relies on both facts.
+
+A vnode's `Entry` holds a topic and `decided`, which maps each client to the number and the result
+of its latest command. `ascending(a, b)` means a <= b.
 """
 
 from collections.abc import Callable
@@ -42,18 +52,25 @@ from malachi_model.spec.vocabulary import Placement, RangeId, Sequence, State
 def received(event: Event | None, *kinds: type) -> Any:  # noqa: ANN401 - of one of these kinds
     """Return the message that an event delivers, if it is of one of some kinds, and else None."""
     is_wanted = isinstance(event, Delivery) and isinstance(event.message, kinds)
-    return event.message if is_wanted else None  # type: ignore[union-attr]
+    return event.message if is_wanted else None  # type: ignore[union-attr] # it is a Delivery
 
 
 def only_its_role_sends_it(message: Message) -> Formula:
-    """[TGT-28] No node makes up a request, a command, its confirmation or a handover."""
+    """[TGT-28] No node makes up a request, a command, its confirmation or a handover.
+
+    This is claimed of every sent message, except the kinds that the sender's obligation checks by
+    more specific conditions.
+    """
     if isinstance(message, Decided | Response):
         return isinstance(message.result, Refusal | AboutRecords)
     return not isinstance(message, Request | Operate | Handover | Joined)
 
 
 def a_coordinator_makes_no_request(message: Message) -> Formula:
-    """[TGT-57] What a coordinator sends to a vnode has no request, so it gets no brief view."""
+    """[TGT-57] What a coordinator sends to a vnode has no request, so it gets no brief view.
+
+    A vnode may answer a message with a request id by a partial view, which omits segments.
+    """
     return not isinstance(message, ToVnode) or getattr(message, "request", None) is None
 
 
@@ -73,11 +90,13 @@ def a_command_is_that_of_its_client(event: Event, sent: Operate, asked: Asked) -
 
 def only_the_vnode_confirms_a_command(event: Event, sent: Response, asked: Asked) -> Formula:
     """[TGT-43] A frontend confirms a command only after the vnode, and a batch with its offsets."""
+    # These results confirm no command. Offsets are covered by the guarantee of `Response`.
     if isinstance(sent.result, Refusal | Placement | Parts | Health):
         return True
     decided = received(event, Decided)
     if decided is not None and decided.request == sent.request and decided.result == sent.result:
         return True
+    # Any other result is allowed only for a known request that is neither a command nor a batch.
     return not isinstance(asked(sent.request), TopicCommand | Produce | None)
 
 
@@ -95,6 +114,7 @@ def accepted_command(event: Event, before: Entry, after: Entry) -> Operate | Non
 
 
 def _is_confirmed(entry: Entry, request: RequestId) -> bool:
+    """Whether a request is the latest that an entry remembers of its client, and succeeded."""
     number, result = entry.decided.get(request.client, (None, None))
     return number == request.number and not isinstance(result, Refusal)
 
@@ -103,6 +123,7 @@ def a_vnode_confirms_what_it_accepted(event: Event, entry: Entry | None, sent: D
     """[TGT-30] A vnode confirms a command only if it remembers that it has applied it."""
     if isinstance(sent.result, Refusal):
         return True
+    # A forwarded operation, such as a commit, is no command on a topic, so it needs no check.
     forward = received(event, Forward)
     if forward is not None and forward.request == sent.request:
         return True
@@ -169,9 +190,13 @@ def a_deletion_ends_before_the_name_is_used_again(command: object, before: Topic
 
 
 def the_ranges_of_a_topic_fit_together(topic: Topic) -> Formula:
-    """[TGT-29] Ranges count upward, each is retired by its children, and the rest tile the keys."""
+    """[TGT-29] Ranges count upward, each is retired by its children, and the rest tile the keys.
+
+    The generators in `listings` assume this of every topic, so each change has to keep it.
+    """
     metadata = topic.metadata
     ids = [RangeId(topic.name, Sequence(seq)) for seq in range(len(topic.logs))]
+    # The ranges of deleted topics keep their logs, and come before those in the metadata.
     live = ids[len(ids) - len(metadata.ranges) :]
     if metadata.segments or metadata.committed or metadata.migrating:
         return False
@@ -184,6 +209,7 @@ def the_ranges_of_a_topic_fit_together(topic: Topic) -> Formula:
     listed, blocks = metadata.topics[topic.name], [metadata.ranges[each] for each in live]
     retired = {parent for block in blocks for parent in block.parents}
     leaves = [metadata.ranges[each] for each in live if each not in retired]
+    # The leaves tile the keyspace if each one starts where the previous one ends.
     starts, ends = sorted(it.key_start for it in leaves), sorted(it.key_end for it in leaves)
     return (
         listed.next_range_seq == len(ids)

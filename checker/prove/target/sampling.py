@@ -1,11 +1,16 @@
-"""Draws execution paths of an obligation whose bounds are too wide to go through them all.
+"""Samples execution paths of an obligation whose bounds are too wide to explore them all.
 
-That proves nothing. But it refutes an edit that needs a second entry in a map, a third vnode, or
-two inputs that no case varies together. Each path still stands for all integers that take it.
+A sample proves nothing. But it can refute an edit whose bug needs a second entry in a map, a third
+vnode, or two inputs that no case of the proof varies together. Each sampled path is still symbolic,
+and so covers all integers that take it.
 
-As in a fuzzer, most paths are earlier ones with a few other choices. Those that took a rare way
-through the edited functions come back most often, and a choice that tends to lead off that way is
-changed less often. The dice have a fixed seed.
+The method is coverage-guided fuzzing, as in AFL. The input is the list of choices that a path
+makes. Paths are kept in pools by their *features*, such as a branch that they took. Most new paths
+are mutations of a kept one, and paths with rare features are mutated most often. For example, if
+one path in a hundred reaches an edited branch, later paths repeat most of that path's choices and
+redraw the rest. A choice whose change tends to lose the edited branches is redrawn less often.
+
+The random generator has a fixed seed, so a result can be reproduced.
 """
 
 import re
@@ -21,6 +26,7 @@ Choices = dict[str | Atom, int]
 
 FRESH = 0.1
 """The share of the paths that follow no earlier one."""
+# How often the path to mutate is one that ran edited code. The rest look for other ways there.
 NEAR_THE_EDIT = 0.7
 CHANGED = (0.1, 0.2, 0.4, 0.8)
 """The shares of an earlier path's choices that a later one may draw anew."""
@@ -30,13 +36,14 @@ CONSTANT = 0.25
 """How often an unknown equals a constant. A lookup tries several, and the last needs its turn."""
 FULL = (0.0, 0.0, 0.6)
 """How often a path may take the last option outright, which mostly is the fullest collection."""
+# The most paths that a pool keeps for one feature. Newer ones replace older ones.
 KEPT = 4
 SHORT, USUAL = 6, 30
 """Numbers of choices. A short path counts as a fraction of a usual one, and a long one as many."""
 
 
 class Sample(NamedTuple):
-    """So many paths of an obligation, if they are of the usual length."""
+    """A request to sample an obligation, with a budget counted in paths of the usual length."""
 
     obligation: str
     paths: int
@@ -61,14 +68,17 @@ class _Path(NamedTuple):
 
 
 class _Pool:
-    """Earlier paths, by what they have done."""
+    """Earlier paths, grouped by their features, and how often each feature was seen or drawn."""
 
     def __init__(self) -> None:
         self.paths: dict[Hashable, list[_Path]] = {}
         self.seen = Counter[Hashable]()
 
     def wants(self, feature: Hashable) -> bool:
-        """Whether to keep a path with a feature. The more there were, the fewer are kept."""
+        """Whether to keep a path with this feature: only if its count is 0 or a power of two.
+
+        A common feature thus costs few checks by the solver.
+        """
         return self.seen[feature].bit_count() <= 1
 
     def note(self, feature: Hashable, path: _Path) -> None:
@@ -111,6 +121,8 @@ class Sampler:
         return bool(self._choose(atom, self._dice.random() < chance))
 
     def _choose(self, key: str | Atom, drawn: int) -> int:
+        """Return the earlier path's choice for `key`, or sometimes the newly `drawn` one."""
+        # The share of this choice's changes that did not lose edited branches; 1 if never tried.
         promise = (self._successes[key] + 1) / (self._tries[key] + 1)
         is_new = self._dice.random() < self._changed * promise
         self._made[key] = drawn if is_new else self._earlier.choices.get(key, drawn)
@@ -128,15 +140,19 @@ class Sampler:
             features.append((self._ways, path.near))
         changed = [key for key, it in self._made.items() if earlier.choices.get(key, it) != it]
         self._tries.update(changed)
+        # A path that no valid state takes is useless to mutate. Checking that costs a query, so it
+        # is done only if a pool would keep the path.
         if any(pool.wants(feature) for pool, feature in features) and not is_possible():
             return
+        # The changes succeeded unless the path took only some of the earlier one's edited branches.
         if not path.near < earlier.near:
             self._successes.update(changed)
         for pool, feature in features:
             pool.note(feature, path)
 
     def goes_on(self) -> bool:
-        """Begin the next path, if one is left."""
+        """Charge the last path to the budget, prepare the next, and say if any budget is left."""
+        # A path that is longer than usual is charged by the square of its length.
         length = max(SHORT, len(self._made)) / USUAL
         self._left -= max(length, length**2)
         dice = self._dice

@@ -1,4 +1,18 @@
-"""The obligations of a store: its copies change only as allowed, and its messages are true."""
+"""The obligations of a store: its copies change only as permitted, and its messages are true.
+
+`take_step` runs the real `step` on an arbitrary store and event. It then compares the copies before
+and after, and translates each difference into a permitted change of the history variables (see
+`changes`). This is a refinement mapping. For example, if a primary's copy has grown by the batch of
+an `Append`, the history gets `write_batch`, and the step has to meet that change's preconditions.
+
+The first section is the invariant of a store's state, which is assumed before the step and claimed
+after it. The second section generates the store. It has any copy of the segment that the event is
+about (`SUBJECT`), and five *bystander* copies, which expose a step that touches the wrong segment.
+
+A `Lead` is what a primary keeps for an active segment (a *head*), and a `Waiter` is a reply that it
+holds back. A *watermark* is the segment number below which a range's segments have expired. The
+same name gives the same unknown throughout a path, and `ascending(a, b)` means a <= b.
+"""
 
 from functools import partial
 from typing import Any
@@ -48,24 +62,31 @@ from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, Sequence
 # What the state of a store guarantees.
 
 
-def a_disk_has_the_written_records(it: SegmentHistory, disk: Disk, copy: Copy | None) -> Formula:
+def a_disk_has_the_written_records(
+    segment: SegmentHistory, disk: Disk, copy: Copy | None
+) -> Formula:
     """[TGT-3] A copy has the primary's records at their offsets, and knows their size."""
-    known, found = it.copy(disk), _as_history(it, copy)
+    known, found = segment.copy(disk), _as_history(segment, copy)
+    # Compare status, end and move. Field 2, `confirmed`, exists only in the history.
     is_known = all_of(*(equal(known[place], found[place]) for place in (0, 1, 3)))
     if copy is None:
         return is_known
-    is_prefix = all_of(it.is_opened, equal(copy.span.start, it.start), it.contains(copy.span))
-    return all_of(is_known, is_prefix, equal(copy.size, it.bytes_below(known.end)))
+    is_prefix = all_of(
+        segment.is_opened, equal(copy.span.start, segment.start), segment.contains(copy.span)
+    )
+    return all_of(is_known, is_prefix, equal(copy.size, segment.bytes_below(known.end)))
 
 
-def only_an_open_primary_leads(it: SegmentHistory, disk: Disk, copy: Copy | None) -> Formula:
+def only_an_open_primary_leads(segment: SegmentHistory, disk: Disk, copy: Copy | None) -> Formula:
     """[TGT-9] A store counts confirmations only while it is the primary and its copy is open."""
-    return copy is not None and copy.status is Status.OPEN and same_disk(disk, it.first[0])
+    return copy is not None and copy.status is Status.OPEN and same_disk(disk, segment.first[0])
 
 
-def a_primary_counts_only_what_was_confirmed(it: SegmentHistory, held: Map[Disk, int]) -> Formula:
+def a_primary_counts_only_what_was_confirmed(
+    segment: SegmentHistory, held: Map[Disk, int]
+) -> Formula:
     """[TGT-8] Each end that a primary has noted was confirmed by that follower."""
-    return all_of(*(guarantees.has_confirmed(it, disk, end) for disk, end in held.items()))
+    return all_of(*(guarantees.has_confirmed(segment, disk, end) for disk, end in held.items()))
 
 
 def a_pending_answer_waits_for_its_batch(
@@ -74,12 +95,13 @@ def a_pending_answer_waits_for_its_batch(
     """[TGT-4] A pending answer is true as soon as a majority has the records below its end."""
     answer = waiter.answer
     is_here = all_equal(key_of(answer.segment_id), key_of(segment_id))
+    # An `Absent` has to be true already. A `Stored` lacks only the majority's confirmation.
     if isinstance(answer, Absent):
         return all_of(is_here, guarantees.absent(history, waiter.frontend, answer))
-    it, request = history.segment(segment_id), answer.request
-    is_written = guarantees.is_written_at(history, it, request, answer.offset)
+    segment, request = history.segment(segment_id), answer.request
+    is_written = guarantees.is_written_at(history, segment, request, answer.offset)
     is_awaited = equal(waiter.end, answer.offset + history.count_of(request))
-    return all_of(is_here, it.is_opened, is_written, is_awaited)
+    return all_of(is_here, segment.is_opened, is_written, is_awaited)
 
 
 def a_primary_keeps_its_own_head(segment_id: SegmentId, head: Segment | None) -> Formula:
@@ -91,7 +113,9 @@ def only_expired_copies_are_forgotten(history: History, marks: Map[RangeId, int]
     """[TGT-53] All segments below a watermark have expired."""
     # This is what `Remove` guarantees of the last of them, so it stays true.
     lasts = (SegmentId(range_id, Sequence(mark - 1)) for range_id, mark in marks.items())
-    return all_of(*(any_of(ascending(it.seq, -1), history.segment(it).is_expired) for it in lasts))
+    return all_of(
+        *(any_of(ascending(last.seq, -1), history.segment(last).is_expired) for last in lasts)
+    )
 
 
 def a_watermark_never_falls(before: Map[RangeId, int], after: Map[RangeId, int]) -> Formula:
@@ -100,7 +124,10 @@ def a_watermark_never_falls(before: Map[RangeId, int], after: Map[RangeId, int])
 
 
 def _is_below(marks: Map[RangeId, int], segment_id: SegmentId) -> bool:
-    """Whether a store may have forgotten a copy. The history then keeps what the copy had last."""
+    """Whether a segment is below its range's watermark, so that a store may forget its copy.
+
+    The history then keeps what the copy had last.
+    """
     return segment_id.range_id in marks and segment_id.seq < marks[segment_id.range_id]
 
 
@@ -109,10 +136,13 @@ def a_store_keeps_its_disk(expected: Disk, after: Store) -> Formula:
     return same_disk(after.disk, expected)
 
 
-def _as_history(it: SegmentHistory, copy: Copy | None) -> CopyHistory:
-    """Return a copy as the history has it, except for what it has confirmed."""
+def _as_history(segment: SegmentHistory, copy: Copy | None) -> CopyHistory:
+    """Translate a copy into history variables, with 0 for `confirmed`, which no copy stores.
+
+    A disk without a copy counts as having an empty, open one.
+    """
     if copy is None:
-        return CopyHistory(OPEN, it.start, 0, 0)
+        return CopyHistory(OPEN, segment.start, 0, 0)
     if copy.status not in STATUSES:
         raise UncoveredError(f"the invariant does not say what a copy with {copy.status} holds")
     return CopyHistory(STATUSES.index(copy.status), end_of(copy.span), 0, copy.move)
@@ -122,7 +152,10 @@ def _as_history(it: SegmentHistory, copy: Copy | None) -> CopyHistory:
 
 
 def any_copy(scene: Scene, name: str, disk: Disk, *statuses: Status | None) -> Copy | None:
-    """Return any copy that a disk can have of the segment with this name."""
+    """Return any valid copy of the segment called `name`, with one of `statuses`.
+
+    The status None stands for a disk without a copy, and then the result is None.
+    """
     segment_id, status = listings.segment_id(scene, name), scene.pick(f"{name} copy", *statuses)
     copy = None
     if status is not None:
@@ -148,6 +181,11 @@ def any_waiter(
 
 
 def _any_waiters(scene: Scene, name: str) -> tuple[Waiter, ...]:
+    """Return the replies that a primary holds back.
+
+    A `Holds` is what releases such replies. Therefore that event gets one more waiter than the
+    other events, also in the cases that do not vary the waiters.
+    """
     is_counting = received(scene.event, Holds) is not None
     if Varies.WAITERS not in scene.case.varies:
         return (any_waiter(scene, name, 0, (Stored,)),) if is_counting else ()
@@ -158,7 +196,10 @@ def _any_waiters(scene: Scene, name: str) -> tuple[Waiter, ...]:
 
 
 def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
-    """Return what the primary of the segment with this name may know. Its copy saves paths."""
+    """Return any valid state of a primary for the segment called `name`.
+
+    If the primary's `copy` is given, the paths on which a follower is ahead of it are skipped.
+    """
 
     def followers() -> tuple[Disk, ...]:
         return listings.first_disks(scene, name)[1:]
@@ -170,8 +211,8 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
                 ends[follower] = arbitrary.offset_in(scene, f"{name} at b{follower.broker}", name)
                 if copy is not None:
                     scene.hint(ends[follower], end_of(copy.span))
-        it = scene.before.segment(listings.segment_id(scene, name))
-        scene.assume(a_primary_counts_only_what_was_confirmed(it, Map(ends)))
+        history = scene.before.segment(listings.segment_id(scene, name))
+        scene.assume(a_primary_counts_only_what_was_confirmed(history, Map(ends)))
         return Map(ends)
 
     def sent() -> Map[Disk, int]:
@@ -201,11 +242,15 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
     )
 
 
+# The names of the two bystander segments of which the store is the primary.
 LED = ("led segment", "led segment of another range")
 
 
 def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
-    """Return the ids of the other copies of a store, by name. All ids differ."""
+    """Return the ids of the store's five other copies, by name. All ids differ.
+
+    They lie in the subject's range, in another range, and in another topic.
+    """
     led, near, far, other_range = (
         Sequence(scene.integer(f"bystander {place}", 0)) for place in range(4)
     )
@@ -219,17 +264,20 @@ def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
         "segment of another range": SegmentId(RangeId(topic, other_range), far),
         "segment of another topic": SegmentId(RangeId(OTHER, own_range), far),
     }
+    # From now on, `listings.segment_id` returns these ids for these names.
     scene.draw.made.update({f"{name}.id": segment_id for name, segment_id in found.items()})
     return found
 
 
 def _lazy_copy(scene: Scene, name: str, disk: Disk) -> Copy:
+    """Return a bystander's copy, which is chosen only if the step reads one of its fields."""
+
     def choose() -> Copy | None:
         if name not in LED:
             return any_copy(scene, name, disk, scene.pick("the other copies", *Status))
         copy = any_copy(scene, name, disk, Status.OPEN)
-        it = scene.before.segment(listings.segment_id(scene, name))
-        scene.assume(only_an_open_primary_leads(it, disk, copy))
+        segment = scene.before.segment(listings.segment_id(scene, name))
+        scene.assume(only_an_open_primary_leads(segment, disk, copy))
         return copy
 
     def read(field: str) -> object:
@@ -240,6 +288,7 @@ def _lazy_copy(scene: Scene, name: str, disk: Disk) -> Copy:
 
 
 def _any_watermarks(scene: Scene, subject: SegmentId, other: SegmentId) -> Map[RangeId, int]:
+    """Return no watermarks, or any for the subject's range and one not above `other`."""
     if not scene.may("the store has watermarks"):
         return Map()
     below_other = other.seq - scene.integer("below the other range's copies", 0)
@@ -249,6 +298,7 @@ def _any_watermarks(scene: Scene, subject: SegmentId, other: SegmentId) -> Map[R
 
 
 def _any_shipments(scene: Scene, subject: SegmentId) -> object:
+    """Return the tails that a store remembers having sent: none, or one to the spare broker."""
     if scene.may("the store has sent a tail"):
         to_the_spare = Map({scene.brokers[-1]: build(scene, Shipment, "shipment")})
         return Map[SegmentId, object]({subject: to_the_spare})
@@ -267,6 +317,7 @@ def _any_store(scene: Scene) -> Store:
     copies = [(scene.give(others[name]), _lazy_copy(scene, name, disk)) for name in others]
     leads = [(others[name], any_lead(scene, name, None)) for name in LED]
     status = scene.vary(Varies.COPIES, "the event's copy", *Status, None)
+    # Below the watermark, a missing copy says nothing about the history, so assume nothing.
     is_forgotten = status is None and _is_below(marks(), subject)
     copy = None if is_forgotten else any_copy(scene, SUBJECT, disk, status)
     scene.assume(*scene.invariant_of(subject))
@@ -296,10 +347,11 @@ def _any_store(scene: Scene) -> Store:
 
 def take_step(scene: Scene, kind: type) -> None:
     """Let any store take one step on any event of a kind."""
+    # `left` is the state that the step gets: what is left of `before` after a crash or damage.
     before = left = _any_store(scene)
     event, disk = arbitrary.event(scene, kind, before.disk.broker), before.disk
     if kind is Start:
-        left = crashed(before)  # type: ignore[assignment]
+        left = crashed(before)  # type: ignore[assignment] # a crashed store is a store
         if scene.may("the disk is blank"):
             # No disk has had the fresh id, so the history has no copy on it.
             before = left = with_blank_disk(before)
@@ -307,6 +359,7 @@ def take_step(scene: Scene, kind: type) -> None:
     elif kind is Damage and event.segment_id in before.copies:
         left = with_erased_copy(settled(before), event.segment_id)
     elif kind is Holds and (led := event.message.segment.id) in before.leads:
+        # No follower can confirm more than the primary has, so skip those paths.
         scene.hint(event.message.end, end_of(before.copies[led].span))
     after = scene.step(left, event)
 
@@ -316,11 +369,13 @@ def take_step(scene: Scene, kind: type) -> None:
 
 
 def _follow_store(scene: Scene, event: Event, disk: Disk, before: Store, after: Store) -> None:
+    """Apply the step's changes of copies to the history, and claim the store's invariant."""
     if not is_kept(before, after, "expired"):
         scene.require(a_watermark_never_falls, before.expired, after.expired)
         scene.require(only_expired_copies_are_forgotten, scene.history, after.expired)
     changed = _changed_keys(before.copies, after.copies)
     for segment_id in changed:
+        # Forgetting an expired copy leaves the history as it is.
         if segment_id not in after.copies and _is_below(after.expired, segment_id):
             continue
         if segment_id in before.copies:
@@ -329,12 +384,14 @@ def _follow_store(scene: Scene, event: Event, disk: Disk, before: Store, after: 
         _follow_copy(scene, event, disk, segment_id, after.copies.get(segment_id))
     for segment_id, lead in after.leads.items():
         old = before.leads.get(segment_id)
+        # An unchanged lead can become invalid too, for example when its copy is fenced.
         if lead is not old or segment_id in changed:
             _require_lead(scene, after, segment_id, changed_fields(old, lead))
 
 
 def _changed_keys(before: Map[SegmentId, Copy], after: Map[SegmentId, Copy]) -> list[SegmentId]:
     """Return the segments whose copies a step has written or dropped."""
+    # Compare by identity, because `==` on symbolic values would branch and read lazy fields.
     old, new = ({(id(key), id(copy)): key for key, copy in it.items()} for it in (before, after))
     written = [key for pair, key in new.items() if pair not in old]
     return written + [key for pair, key in old.items() if pair not in new and key not in after]
@@ -345,20 +402,24 @@ def _follow_copy(
 ) -> None:
     """Change the history as the step has changed a copy."""
     pieces = () if copy is None else pieces_of(copy.span.records, Records) or ()
+    # Records that come straight from a request are new, so the primary has written a batch.
     is_write = any(isinstance(piece.source, RequestId) for piece in pieces)
     if is_write and isinstance(event, Delivery) and isinstance(event.message, Append):
-        it = scene.history.segment(segment_id)
-        scene.change(changes.write_batch(it, disk, event.message.request))
-    it = scene.history.segment(segment_id)
+        segment = scene.history.segment(segment_id)
+        scene.change(changes.write_batch(segment, disk, event.message.request))
+    segment = scene.history.segment(segment_id)
     is_damage = isinstance(event, Damage) and event.segment_id == segment_id
-    scene.change(changes.change_copy(it, disk, _as_history(it, copy), is_damage=is_damage))
+    scene.change(
+        changes.change_copy(segment, disk, _as_history(segment, copy), is_damage=is_damage)
+    )
     scene.require(a_disk_has_the_written_records, scene.history.segment(segment_id), disk, copy)
 
 
 def _require_lead(scene: Scene, store: Store, segment_id: SegmentId, new: dict[str, Any]) -> None:
-    it = scene.history.segment(segment_id)
-    scene.require(only_an_open_primary_leads, it, store.disk, store.copies.get(segment_id))
-    scene.require(a_primary_counts_only_what_was_confirmed, it, new.get("held", Map()))
+    """Claim the invariant of a primary's state. `new` has the fields that may have changed."""
+    segment = scene.history.segment(segment_id)
+    scene.require(only_an_open_primary_leads, segment, store.disk, store.copies.get(segment_id))
+    scene.require(a_primary_counts_only_what_was_confirmed, segment, new.get("held", Map()))
     scene.require(a_primary_keeps_its_own_head, segment_id, new.get("segment"))
     for waiter in new.get("waiters", ()):
         scene.require(a_pending_answer_waits_for_its_batch, scene.history, segment_id, waiter)

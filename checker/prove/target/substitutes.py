@@ -1,8 +1,13 @@
-"""What the roles see in the place of a few functions while they run on unknown values.
+"""The functions that the proof replaces while the roles run on symbolic values.
 
-These are `len`, `enumerate`, `type`, `replace`, the size of a record, the rank of a broker, the
-hashes of ids, and the client's name in the id of a part. The proof trusts that each substitute
-means the same as its original. So it is undecided if an original has been edited.
+Some operations cannot work on an unknown. For example, Python requires `len` to return a concrete
+integer, but a copy has an unknown number of records. So `substituted` patches the globals of the
+roles' modules, and restores them afterwards.
+
+It replaces `len`, `enumerate`, `type`, `replace`, the size of a record, the rank of a broker, the
+hashes of ids, and the client's name in the id of a part of a batch. The proof trusts that each
+substitute means the same as its original. An edit of an original would go unseen, so
+`edited_originals` detects it by a hash, and the proof is then undecided.
 """
 
 import ast
@@ -85,10 +90,12 @@ def _hash_of(function: Any) -> str:  # noqa: ANN401 - whatever has taken a funct
 
 
 def _length(some: Any) -> int:  # noqa: ANN401 - as for `len`
+    """Replace `len`: an unknown for records, and else a `Few`, which may exceed large limits."""
     return some.size if isinstance(some, SymbolicLength) else Few(builtins.len(some))
 
 
 def _enumerate(some: Iterable[object], start: int = 0) -> object:
+    """Replace `enumerate`: over symbolic records, yield one arbitrary record for each piece."""
     return some.enumerated(start) if isinstance(some, Records) else enumerate(some, start)
 
 
@@ -99,6 +106,7 @@ def _any_rank(_: SegmentId, broker: Any) -> int:  # noqa: ANN401 - a broker's na
 
 
 def _part_for(request: RequestId, range_id: RangeId) -> object:
+    """Replace `RequestId.part_for`: give the client a concrete name, and call the original."""
     scene = cast("Any", active_draw()).scene
     return _PART_FOR(named_for_a_part(scene, request, range_id), range_id)
 

@@ -1,4 +1,8 @@
-"""Any answers that a check of health has got. The theorem relies on none of them."""
+"""Generators of a `Survey`: the replies that a frontend has collected for a health check.
+
+The theorem does not depend on health checks. These inputs are there to show that the code which
+handles them does nothing else that is unsafe, so a few shapes are enough.
+"""
 
 from functools import partial
 
@@ -16,7 +20,7 @@ from malachi_model.spec.vocabulary import Broker, VnodeId
 
 
 def fields_of_an_audit(scene: Scene, name: str) -> dict[str, object]:
-    """Return the narrowed fields of any `Audited`."""
+    """Return generators for the `disks` and `segments` of a vnode's `Audited` reply."""
 
     def disks() -> Map[Broker, Disk]:
         return Map((it, listings.disk_on(scene, "known", it)) for it in scene.brokers)
@@ -31,6 +35,8 @@ def fields_of_an_audit(scene: Scene, name: str) -> dict[str, object]:
 
 @makes(Survey)
 def _survey(scene: Scene, name: str) -> Survey:
+    """Return a survey that has heard from one vnode or none, and from no, one or all brokers."""
+
     def audits() -> Map[VnodeId, Audited]:
         if not scene.may(f"{name} has heard {OWNER}"):
             return Map()
@@ -38,6 +44,7 @@ def _survey(scene: Scene, name: str) -> Survey:
         return Map({OWNER: lazy_replace(audit, vnode=OWNER)})
 
     def inventory(broker: Broker) -> Inventory:
+        """Return any inventory for the first broker, and an empty one for each other broker."""
         make = partial(build, scene, Inventory, f"{name} inventory {broker}")
         if broker == scene.brokers[0]:
             return make(disk=listings.disk_on(scene, "reported", broker))

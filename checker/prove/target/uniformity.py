@@ -1,13 +1,18 @@
-"""Finds the statements that could tell the proof's small inputs from larger ones.
+"""Finds the code that could behave differently on inputs larger than those of the proof.
 
-The proof assumes that the roles treat a long collection as they treat a short one. No path can show
-that: a flag that leaks from one turn of a loop to the next needs two elements, and `sorted(x)[1:]`
-needs them out of order. A variable carries that to any other line of the function. So somebody has
-to accept each function with such a statement, and an edit of it leaves the proof undecided until
-then. The cases of a `match` that ends a function count apart, so that a message can be added.
+The proof rests on a small-scope assumption: the roles treat a long collection as they treat a short
+one. No execution path can show that. For example, `segments[:2]` changes nothing while there are at
+most two segments, and a flag that leaks between iterations needs two elements to show.
 
-Two uses of a collection need no acceptance: access by a key, and a tuple with one result for each
-element.
+So this module searches the syntax tree for *bounded uses*: loops, operations on a whole collection,
+and reads of an input for which the proof has only sample values (`SAMPLED`). A maintainer has to
+accept each function with such a use, by `--assume-uniform`. After an edit of that function, the
+proof is undecided until it is accepted again. The unit is the whole function, because a variable
+can carry the effect to any line. Only the cases of a `match` that ends a function count separately,
+so that a message can be added.
+
+Two uses of a collection need no acceptance, because its size cannot matter: access by a key, and a
+tuple with one result for each element. Fields are recognised by their names alone.
 """
 
 import ast
@@ -49,7 +54,11 @@ def _fields_of(*collections: type) -> set[str]:
 
 
 def bounded_parts(definition: ast.AST) -> Iterator[tuple[ast.AST, int, str]]:
-    """Yield a function or a constant, or each case, if it depends on the bounds, and say why."""
+    """Yield each unit of a definition that has a bounded use, with that use's line and reason.
+
+    The unit is the whole function or constant. If a function ends with a `match`, each case is a
+    unit together with the statements before the `match`.
+    """
     parts: list[ast.AST] = []
     match definition:
         case ast.FunctionDef(body=[*first, ast.Match(subject, cases)]):
@@ -79,6 +88,7 @@ def bounded_uses(node: ast.AST) -> Iterator[tuple[int, str]]:
 
 
 def _reasons(node: ast.AST) -> Iterator[str]:
+    """Yield a description of each bounded use in an expression, outermost first."""
     match node:
         case ast.Attribute(attr=name) | ast.Name(name) if name in SAMPLED or (
             isinstance(node, ast.Attribute) and _is_collection(name)
@@ -95,16 +105,21 @@ def _reasons(node: ast.AST) -> Iterator[str]:
         case ast.Call(ast.Name("len" | "min" | "max" | "sum" | "iter" | "reversed" as name), [_]):
             yield f"a call of `{name}`"
         case _:
+            # In the two harmless forms, skip the collection itself and search only the rest.
             for part in _keyed_parts(node) or _mapped_parts(node) or ast.iter_child_nodes(node):
                 yield from _reasons(part)
 
 
 def _is_collection(name: str) -> bool:
+    """Whether some class of the protocol has a tuple, set or map in a field of this name."""
     return name in _fields_of(tuple, frozenset, Map)
 
 
 def _keyed_parts(node: ast.AST) -> list[ast.expr]:
-    """Return the other parts of an access to a map's entry, and nothing for anything else."""
+    """If a node accesses a map field by key, return its other subexpressions, and else nothing.
+
+    For `store.copies.get(key)`, these are `store` and `key`.
+    """
     match node:
         case ast.Call(ast.Attribute(ast.Attribute(owner, name), "get" | "set" | "delete"), rest):
             parts = [owner, *rest]
@@ -118,7 +133,11 @@ def _keyed_parts(node: ast.AST) -> list[ast.expr]:
 
 
 def _mapped_parts(node: ast.AST) -> list[ast.expr]:
-    """Return the other parts of `tuple(f(x) for x in some)`, or of a set that is only sorted."""
+    """If a node treats all elements alike, return its other subexpressions, and else nothing.
+
+    The forms are `tuple(f(x) for x in owner.field)`, which gives `f(x)` and `owner`, and
+    `sorted(owner.field)` of a set, which gives `owner`.
+    """
     match node:
         case ast.Call(ast.Name("tuple"), [ast.GeneratorExp(result, [loop])]) if not loop.ifs:
             some = loop.iter

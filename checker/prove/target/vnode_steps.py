@@ -1,4 +1,18 @@
-"""The obligations of a vnode: its listings change only as allowed, and its views are true."""
+"""The obligations of a vnode: its metadata changes only as permitted, and its views are true.
+
+`take_step` runs the real `step` on an arbitrary vnode and event. It then compares the topics before
+and after, and translates each difference into a permitted change of the history variables (see
+`changes`). This is a refinement mapping. For example, if a segment has gained a seal, the history
+gets `seal_segment`, and the step has to show that a majority is fenced at that end.
+
+The vnode that owns a topic is the one node whose metadata is current, and not merely true of some
+earlier time. So the proof also shows that a topic has one owner: a vnode owns the names on its arc
+of the hash ring, and passes them to a new vnode only in a `Handover`.
+
+A *log* is the list of a range's segments, and an `Entry` holds a topic with the results of its
+latest commands. `tokens` are the vnodes' positions on the ring. A vnode that has not joined yet has
+an empty ring. `ascending(a, b)` means a <= b.
+"""
 
 from collections.abc import Mapping
 from functools import partial
@@ -58,9 +72,9 @@ def a_vnode_lists_the_history(history: History, range_id: RangeId, log: Log) -> 
     first_seq, known = log.next_seq - len(log.segments), history.range(range_id)
     last_expired = history.segment(SegmentId(range_id, Sequence(first_seq - 1)))
     is_current = (
-        all_of(iff(it.is_sealed, segment.seal is not None), equal(it.moves, segment.moves))
+        all_of(iff(actual.is_sealed, segment.seal is not None), equal(actual.moves, segment.moves))
         for segment in log.segments
-        for it in [history.segment(segment.id)]
+        for actual in [history.segment(segment.id)]
     )
     return all_of(
         all_of(was_log(history, range_id, log), equal(log.omitted, 0)),
@@ -91,6 +105,7 @@ def a_ring_changes_only_by_a_handover(
     """[TGT-33] A vnode gives names up only in a handover, and gets them only from one."""
     if after.name != before.name or not before.ring <= after.ring <= tokens.keys():
         return False
+    # The vnode joins, and has to take its ring from the handover.
     if after.ring and not before.ring:
         arrived = requests.received(event, Handover)
         return arrived is not None and after.ring == arrived.ring
@@ -118,9 +133,10 @@ def a_handover_stays_until_it_is_confirmed(event: Event, before: Vnode, after: V
         is_new = to in _given_to(before, after) and handover.ring == after.ring
         if not is_new and handover is not before.handovers.get(to):
             return False
+    # A handover may be dropped only when its receiver confirms it.
     is_joined = isinstance(event, Delivery) and isinstance(event.message, Joined)
     return all(
-        to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr]
+        to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr] # a Delivery
         for to in before.handovers
     )
 
@@ -149,6 +165,7 @@ def current_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
 
 
 def _any_decisions(scene: Scene, name: str) -> Map[str, tuple[int, object]]:
+    """Return the remembered commands: for a few clients, a request number and a result."""
     found = Map[str, tuple[int, object]]()
     for place in range(scene.pick(f"the results of {name}", *range(most_entries(scene.case) + 1))):
         client, number = any_of_type(scene, tuple[str, int], f"{name} request {place}")
@@ -159,6 +176,7 @@ def _any_decisions(scene: Scene, name: str) -> Map[str, tuple[int, object]]:
 
 
 def _any_entry(scene: Scene, name: str, called: TopicName, *, is_current: bool) -> Entry:
+    """Return any entry of the topic `called`. Unless `is_current`, its logs may be outdated."""
     any_log = current_log if is_current else listings.past_log
     topic = listings.topic(scene, f"{name}.topic", called, any_log)
     return build(scene, Entry, name, topic=topic, decided=partial(_any_decisions, scene, name))
@@ -167,6 +185,7 @@ def _any_entry(scene: Scene, name: str, called: TopicName, *, is_current: bool) 
 def _any_entries(
     scene: Scene, name: str, owned: set[TopicName], *, is_current: bool
 ) -> Map[TopicName, Entry]:
+    """Return entries for the owned names. The other topic always exists, and `NAME` may."""
     return Map(
         (called, _any_entry(scene, f"{name} {called}", called, is_current=is_current))
         for called in sorted(owned)
@@ -175,12 +194,14 @@ def _any_entries(
 
 
 def _any_disks(scene: Scene, name: str) -> Map[Broker, Disk]:
+    """Return any disk for each original broker, and for each that has joined."""
     membership: Membership = any_of_type(scene, Membership, f"{name}.membership")
     brokers = (*scene.brokers, *(disk.broker for disk in membership.added))
     return Map((broker, listings.disk_on(scene, name, broker)) for broker in brokers)
 
 
 def _any_ring(scene: Scene, name: str, *members: VnodeId) -> Ring:
+    """Return any ring that has at least these members."""
     others = (it for it in arbitrary.tokens(scene) if it not in members)
     return frozenset({*members, *(it for it in others if scene.may(f"{name} knows {it}"))})
 
@@ -188,7 +209,11 @@ def _any_ring(scene: Scene, name: str, *members: VnodeId) -> Ring:
 def _fields_of_a_handover(
     scene: Scene, name: str, to: VnodeId, *, is_current: bool
 ) -> dict[str, object]:
-    """Until its vnode joins, a handover has the topic as it is. Afterwards, it grows old."""
+    """Return the fields of any handover to the vnode `to`.
+
+    Until that vnode joins, nobody can change the topics in the handover, so they are current.
+    Afterwards a pending or duplicated handover may be outdated.
+    """
     ring = _any_ring(scene, name, OWNER, to)
     owned = _owned_by(arbitrary.tokens(scene), to, ring)
     entries = partial(_any_entries, scene, name, owned, is_current=is_current)
@@ -206,6 +231,7 @@ def _any_place(scene: Scene) -> tuple[VnodeId, Ring]:
 
 
 def _any_vnode(scene: Scene, kind: type) -> Vnode:
+    """Return any valid vnode for an event of the class `kind`. Most fields are chosen lazily."""
     name, ring = _any_place(scene)
     owned = _owned_by(arbitrary.tokens(scene), name, ring)
 
@@ -233,12 +259,15 @@ def _any_vnode(scene: Scene, kind: type) -> Vnode:
 
 
 def _any_event(scene: Scene, kind: type, vnode: Vnode) -> Event:
+    """Return any event of a kind for this vnode."""
     narrowed = {}
     if kind is Handover:
         narrowed = _fields_of_a_handover(scene, "message", vnode.name, is_current=not vnode.ring)
     event: Event = arbitrary.event(scene, kind, vnode.name, **narrowed)
+    # A coordinator never sends a request id, as its own obligations show.
     if isinstance(event, Delivery) and not requests.a_coordinator_makes_no_request(event.message):
         scene.assume(negation(scene.before.is_coordinator(event.sender)))
+    # In these cases the proposal lacks only the reply of the first broker.
     if kind is Present and Varies.PROPOSALS not in scene.case.varies:
         disk = requests.received(event, Present).disk
         scene.draw.assume(lambda: disk.broker == scene.brokers[0])
@@ -272,7 +301,11 @@ def take_step(scene: Scene, kind: type) -> None:
 
 
 def _follow_entries(scene: Scene, event: Event, before: Vnode, after: Vnode) -> None:
-    """Follow each topic that the vnode had or has got, also into a handover."""
+    """Check who owns each topic after the step, and apply each topic's changes to the history.
+
+    A topic that arrives in a handover is compared with the handover's version. One that leaves is
+    followed into the new handover.
+    """
     old, new = before.entries, after.entries
     tokens = arbitrary.tokens(scene)
     scene.require(only_the_owner_lists_a_topic, new, _owned_by(tokens, after.name, after.ring))
@@ -293,6 +326,7 @@ def _follow_entries(scene: Scene, event: Event, before: Vnode, after: Vnode) -> 
 
 
 def _no_entry(name: TopicName) -> Entry:
+    """Return the entry of a topic that has never existed."""
     nothing = Metadata(topics=Map(), ranges=Map())
     return Entry(Topic(name, metadata=nothing, logs=Map(), version=0), decided=Map())
 
@@ -314,6 +348,7 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
         scene.require(requests.a_topic_has_the_policy_that_was_bound, command, before, after)
         scene.require(requests.a_deletion_ends_before_the_name_is_used_again, command, before)
         scene.require(requests.the_ranges_of_a_topic_fit_together, after)
+    # The claims above justify the new metadata, so the step may send it in a view.
     scene.true_topics.append(after)
     empty = Log(start=0, segments=(), next_seq=0, omitted=0)
     for range_id in sorted({*before.logs, *after.logs}):
@@ -339,14 +374,19 @@ def _note_request(scene: Scene, topic: Topic, segment_id: SegmentId) -> None:
 
 
 def _follow_log(scene: Scene, event: Event, range_id: RangeId, old: Log, new: Log) -> None:
+    """Translate the differences between two logs of a range into changes of the history.
+
+    A segment may have opened, been sealed or moved a replica, and older ones may have expired. Any
+    other difference fails the caller's claim that the new log matches the history.
+    """
     for segment in new.segments:
-        was = next((each for each in old.segments if each.id == segment.id), None)
-        it = scene.history.segment(segment.id)
+        was = next((earlier for earlier in old.segments if earlier.id == segment.id), None)
+        history = scene.history.segment(segment.id)
         if was is None:
             scene.consider(segment.id)
-            scene.change(changes.open_segment(it, segment.start, segment.replicas))
+            scene.change(changes.open_segment(history, segment.start, segment.replicas))
         elif was.seal is None and segment.seal is not None and isinstance(event, Delivery | Tick):
-            scene.change(changes.seal_segment(it, segment.seal.end, event.now))
+            scene.change(changes.seal_segment(history, segment.seal.end, event.now))
         elif segment.moves != was.moves:
-            scene.change(changes.move_replica(it, segment.replicas))
+            scene.change(changes.move_replica(history, segment.replicas))
     scene.change(changes.expire_below(scene.history, range_id, new.next_seq - len(new.segments)))
