@@ -68,6 +68,7 @@ def bases() -> Iterator[Base]:
     if root is None or not head:
         return
     seen = set()
+    # Several revisions may lead to the same commit, which keeps the first of their names.
     for revision, name in (*_revisions(root), (head, LAST_COMMIT)):
         commit = git(root, "merge-base", "--", revision, head).strip()
         if commit and commit not in seen:
@@ -77,6 +78,7 @@ def bases() -> Iterator[Base]:
 
 def _revisions(root: Path) -> Iterator[tuple[str, str]]:
     """Yield each revision that the current work may have begun from, and its name."""
+    # What CI states is the most reliable, so it comes before the guesses from the repository.
     if branch := os.environ.get("GITHUB_BASE_REF"):
         yield f"origin/{branch}", f"origin/{branch}"
     if commit := os.environ.get("CI_MERGE_REQUEST_DIFF_BASE_SHA"):

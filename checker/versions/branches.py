@@ -68,6 +68,7 @@ _MISSING = {
     Kind.TRUE: "`{}` was never true",
     Kind.FALSE: "`{}` was never false",
 }
+# Calls that return a bool, and so count as conditions wherever they stand.
 _QUESTIONS = ("any", "all", "isinstance")
 _CALL_THEIR_FIRST_ARGUMENT = (
     *("map", "filter", "filterfalse", "starmap"),
@@ -112,7 +113,7 @@ class Branch:
 
 
 class _Place(NamedTuple):
-    """Where the walk is: the last three fields of a branch that begins there."""
+    """The position of the walk, as the `within`, `holder` and `is_failure` of a branch there."""
 
     within: Branch | None = None
     holder: Branch | None = None
@@ -165,10 +166,13 @@ class _Walk:
             place = place.after(inside.within)
 
     def _statement(self, node: ast.stmt, place: _Place) -> None:
+        """List the branches inside one statement."""
         match node:
             case ast.Assert():
                 pass  # its condition is meant never to be false
             case ast.If(test, body, orelse):
+                # The condition of `if ...: raise` is a check like an assertion, which need not
+                # fail.
                 only_raises = len(body) == 1 and isinstance(body[0], ast.Raise)
                 self._condition(test, place._replace(is_failure=place.is_failure or only_raises))
                 for kind, block in ((Kind.THEN, body), (Kind.ELSE, orelse)):
@@ -188,6 +192,7 @@ class _Walk:
                 self._children(node, place)
 
     def _case(self, case: ast.match_case, place: _Place) -> None:
+        """List the branches of one case of a `match`: the case itself, its guard and its body."""
         only_raises = len(case.body) == 1 and isinstance(case.body[0], ast.Raise)
         chosen = place._replace(is_failure=place.is_failure or only_raises)
         inside = self._enter(Kind.CASE, case, case.pattern.lineno, chosen)
@@ -197,6 +202,10 @@ class _Walk:
         self.block(case.body, inside)
 
     def _children(self, node: ast.AST, place: _Place) -> None:
+        """List the branches in all parts of a node that has no special handling, in order.
+
+        Annotations are skipped, so that a function has the same branches with and without them.
+        """
         for name, value in ast.iter_fields(node):
             children = value if isinstance(value, list) else [value]
             if name in {"annotation", "returns"}:
@@ -225,6 +234,10 @@ class _Walk:
                 self._parts(node, place)
 
     def _condition(self, node: ast.expr, place: _Place) -> _Outcomes:
+        """List the branches of an expression that is used as a condition, and return its outcomes.
+
+        `not`, `and` and `or` get no outcomes of their own, because their operands have them.
+        """
         match node:
             case ast.Constant():
                 return _Outcomes()
@@ -241,6 +254,7 @@ class _Walk:
     def _operands(self, node: ast.BoolOp, place: _Place, *, is_condition: bool) -> _Outcomes:
         """List the branches of `and` or `or`, each of whose operands may skip the later ones."""
         is_and = isinstance(node.op, ast.And)
+        # `goes_on` is the outcome of the previous operand that lets the next one be evaluated.
         goes_on: Branch | None = None
         for operand in node.values:
             inside = place
@@ -251,6 +265,8 @@ class _Walk:
                 return _Outcomes()
             outcomes = self._condition(operand, inside)
             goes_on = outcomes.if_true if is_and else outcomes.if_false
+        # A true `and` implies that its last operand was true, but a false one implies no single
+        # branch. For `or` it is the other way round.
         return _Outcomes(if_true=goes_on) if is_and else _Outcomes(if_false=goes_on)
 
     def _parts(self, node: ast.expr, place: _Place) -> None:
@@ -279,6 +295,7 @@ class _Walk:
     def _comprehension(
         self, loops: Sequence[ast.comprehension], results: Sequence[ast.expr], place: _Place
     ) -> None:
+        """List the branches of a comprehension, as for nested `for` and `if` statements."""
         for loop in loops:
             self._expression(loop.iter, place)
             place = place.after(self.add(Kind.ELEMENT, loop, loop.iter.lineno, place))
@@ -315,6 +332,7 @@ def edited_branches(function: ast.FunctionDef, other: ast.AST | None) -> list[Br
     edited_lines = {_line_of(piece) for piece in edited}
 
     def is_needed(branch: Branch) -> bool:
+        """Whether a branch is in an edited piece, depends on one, or is under an edited line."""
         if branch.kind in SIDES and isinstance(branch.node, ast.If):
             return False  # the outcomes of its condition say more
         if any(piece in edited for piece in _pieces_in_line(branch)):
@@ -330,10 +348,12 @@ def edited_branches(function: ast.FunctionDef, other: ast.AST | None) -> list[Br
 
 
 def _is_line(branch: Branch) -> bool:
+    """Whether a branch is a *line*: a statement, a case of a `match`, or an `except` clause."""
     return branch.kind in {Kind.STATEMENT, Kind.CASE, Kind.HANDLER}
 
 
 def _is_piece(branch: Branch) -> bool:
+    """Whether a branch is a unit of comparison: a line, or an expression that may be skipped."""
     is_side_of_expression = branch.kind in SIDES and isinstance(branch.node, ast.expr)
     return _is_line(branch) or is_side_of_expression or branch.kind in {Kind.PART, Kind.LAMBDA}
 
@@ -355,6 +375,7 @@ def _pieces_in_line(branch: Branch) -> Iterator[Branch]:
 
 
 def _line_of(branch: Branch) -> Branch:
+    """Return the innermost statement, case or `except` clause in which a branch is written."""
     return next(filter(_is_line, _holders(branch)))
 
 
@@ -375,6 +396,7 @@ def _texts_of_pieces(branches: Sequence[Branch]) -> dict[Branch, str]:
     """Return for each piece a text that says where it is, and what it is without inner pieces."""
     pieces = [each for each in branches if _is_piece(each)]
     nodes = {piece.node for piece in pieces}
+    # Depth alone would not tell the body of an `if` from its `else`.
     blocks = {
         child: name
         for piece in pieces

@@ -62,6 +62,10 @@ def is_silent_change(change: Change, copies: Copies, *, is_owner_in_both: bool) 
 
 
 def _has_other_value(name: str, copies: Copies, *, is_imported: bool) -> bool:
+    """Whether a constant or an import has different values in the two versions.
+
+    A value that cannot be evaluated counts as different, so that no change is missed.
+    """
     values = copies.values(name, name)
     if values is None:
         return True
@@ -87,11 +91,13 @@ def text_of(name: str, definition: Definition | None) -> str:
 
 
 def _only_gains_fields(old: Definition, new: Definition) -> bool:
+    """Whether a class is declared as before, except for new fields at its end."""
     is_class = isinstance(old.node, ast.ClassDef)
     return is_class and new.declared.startswith(old.declared.removesuffix(")"))
 
 
 def _has_other_default(old: ast.FunctionDef, new: ast.FunctionDef, copies: Copies) -> bool:
+    """Whether a parameter has defaults of different value in the two versions of a function."""
     before, after = _defaults(old.args), _defaults(new.args)
     for parameter in before.keys() & after.keys():
         if form_of(before[parameter]) != form_of(after[parameter]):
@@ -102,6 +108,8 @@ def _has_other_default(old: ast.FunctionDef, new: ast.FunctionDef, copies: Copie
 
 
 def _defaults(arguments: ast.arguments) -> dict[str, ast.expr]:
+    """Return the expression of each parameter's default, by the parameter's name."""
+    # The defaults belong to the last positional parameters, so they are paired from the end.
     positional = reversed([*arguments.posonlyargs, *arguments.args])
     pairs = [
         *zip(positional, reversed(arguments.defaults), strict=False),
@@ -111,12 +119,14 @@ def _defaults(arguments: ast.arguments) -> dict[str, ast.expr]:
 
 
 def _are_equal(one: object, other: object) -> bool:
+    """Whether two values are equal and of one type, so that 1 differs from 1.0 and from True."""
     if _is_type_alias(one) and _is_type_alias(other):
         return True  # like an annotation, it is no code
     return type(one) is type(other) and one == other
 
 
 def _is_type_alias(value: object) -> bool:
+    """Whether a value is a type expression, such as `int | None` or `tuple[int, ...]`."""
     is_of_typing = type(value).__module__ in {"typing", "collections.abc"}
     return is_of_typing or isinstance(value, UnionType | GenericAlias)
 
@@ -127,4 +137,5 @@ def _look_different(one: object, other: object) -> bool:
 
 
 def _description(value: object) -> str:
+    """Return the `repr` of a value without memory addresses, which differ between the copies."""
     return _ADDRESS.sub("", repr(value))

@@ -74,6 +74,7 @@ def form_of(code: object, left_out: Collection[ast.AST] = ()) -> str:
 
 
 def _form_of_part(part: object, left_out: Collection[ast.AST]) -> str:
+    """Return the form of a part of a node, or the gap `_` if that part is left out."""
     return "_" if isinstance(part, ast.AST) and part in left_out else form_of(part, left_out)
 
 
@@ -141,6 +142,8 @@ def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, D
             case ast.Import() | ast.ImportFrom():
                 module = getattr(node, "module", "")
                 for each in node.names:
+                    # An import from a module's old location is the same as one from its new
+                    # location.
                     origin = f"{MOVED.places().get(module, module)}.{each.name}"
                     origin = MOVED.places().get(origin, origin)
                     yield prefix + (each.asname or each.name), Definition(origin, node)

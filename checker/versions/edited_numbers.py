@@ -38,6 +38,7 @@ def _constant_expressions(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _is_constant(node: ast.AST) -> bool:
+    """Whether an expression has only literals and upper-case names, joined by operators."""
     match node:
         case ast.Constant():
             return True

@@ -73,6 +73,7 @@ def edited_definitions() -> list[Edit]:
 
 
 def _edits_of_rules() -> Iterator[Edit]:
+    """Yield the definitions in `reference` that differ from the recorded rules."""
     # The caller is reporting a failure already, which may well be a damaged record or a typo.
     with suppress(CommandError):
         for file, (old, new) in differing_texts().items():
@@ -171,10 +172,12 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
             module = import_module(f"malachi_model.{dotted}")
             edited = {each.name for each in edits if each.path == path}
             for name, old in stripped_definitions(source).items():
+                # The edit has removed this name, but the old code may need it.
                 if name.isidentifier() and not hasattr(module, name):
                     setattr(module, name, _run_definition(old.node, module)[name])
                     undo.callback(delattr, module, name)
                 elif name in edited and isinstance(old.node, ast.FunctionDef):
+                    # Only the code is wanted: the current function keeps its own decorators.
                     bare = copy(old.node)
                     bare.decorator_list = []
                     function = _run_definition(bare, module)[bare.name]

@@ -81,12 +81,15 @@ class FrozenRules(RuleCopy):
         return module
 
     def _name_of(self, file: str) -> str:
+        """Return the module name for a path in the archive, which begins above `reference`."""
         return f"malachi_model.{file.removesuffix('.py').replace('/', '.')}"
 
     def _path_of(self, file: str) -> Path:
+        """Return the path that tracebacks give for a file: one inside the archive."""
         return self._archive / file
 
     def _share(self, own: type) -> type:
+        """Return today's class in the place of a public one, and keep any other class frozen."""
         # Only the public classes of `reference` have to stay compatible with their released form.
         if own.__name__.startswith("_") or not own.__module__.startswith(PACKAGE):
             return own

@@ -54,6 +54,7 @@ def probes_for(branches: Sequence[Branch], call: Probe) -> dict[int, Probe]:
     probes = {branches[0].number: call}
     for branch in branches[1:]:
         outer = branch.within
+        # Not every branch has a probe, so look for the nearest enclosing branch that has one.
         while outer is not None and outer.number not in probes:
             outer = outer.within
         probes[branch.number] = call._replace(
@@ -66,9 +67,10 @@ def probes_for(branches: Sequence[Branch], call: Probe) -> dict[int, Probe]:
 
 
 def unexercised(probes: Iterable[Probe], taken: Collection[str]) -> list[Probe]:
-    """Return the outermost probes that are not taken.
+    """Return the probes that no run has passed, without those inside another such probe.
 
-    Of a function's recorded code, they are returned only if all of its new code has run.
+    The probes in a function's recorded code are returned only if all of its new code has run, so
+    that a report does not name the same gap twice.
     """
     missed = [
         probe
@@ -107,6 +109,7 @@ class _Inserter(ast.NodeTransformer):
             probe = _call("add", node.iter, labels[Kind.ELEMENT])
             node.ifs.insert(0, ast.UnaryOp(ast.Not(), probe))
             return node
+        # Any other branch is taken when a block is entered, so its probe goes first in that block.
         for kind in labels.keys() - {Kind.STATEMENT}:
             block = getattr(node, "orelse" if kind is Kind.ELSE else "body")
             # Behind the docstring, which would otherwise cease to be one.
@@ -118,6 +121,7 @@ class _Inserter(ast.NodeTransformer):
 
 
 def _probed_expression(node: ast.expr, labels: Mapping[Kind, Label]) -> ast.expr:
+    """Wrap an expression so that it reports its labels, and still has the same value."""
     probed = node
     if Kind.CALLBACK in labels:
         probed = _call("watch", node, probed, labels[Kind.CALLBACK])
@@ -164,6 +168,7 @@ class _Observing(ast.NodeTransformer):
 
 
 def _statement(place: ast.AST, label: Label) -> ast.stmt:
+    """Return a statement that reports a label, at the line of `place`."""
     return ast.copy_location(ast.Expr(_call("add", place, label)), place)
 
 
@@ -175,7 +180,10 @@ def _call(method: str, place: ast.AST, *arguments: ast.expr | Label) -> ast.expr
 
 
 class _Notebook:
-    """What probes call. Unlike its set, it can be hashed, as a constant of code has to be."""
+    """The object whose methods the probes call, to add their labels to a set.
+
+    It becomes a constant of the probed code. The set itself cannot, because it is not hashable.
+    """
 
     __slots__ = ("add",)
 
@@ -211,9 +219,10 @@ def observed_by(begin: Callable[[str, Mapping[str, object]], object], code: Code
 
 
 def _with_notebook(notebook: object, code: CodeType) -> CodeType:
-    """Make the notebook a constant of the code.
+    """Return a copy of some code in which `notebook` replaces the placeholder `_NOTEBOOK`.
 
-    A global name would change the hash of the module, and with it the keys of cached verdicts.
+    The probes are compiled as method calls on that placeholder string, also in nested functions. A
+    global name instead would change the hash of the module, and so the keys of cached verdicts.
     """
 
     def filled(constant: object) -> object:

@@ -63,7 +63,7 @@ def _read_archive() -> dict[str, bytes]:
 
 
 def differing_texts() -> dict[str, tuple[str, str]]:
-    """Return the recorded and the current text of each module in which they differ, if only a bit.
+    """Return the recorded and the current text of each module whose bytes differ at all.
 
     A version that lacks the module has an empty text.
     """
@@ -92,10 +92,12 @@ def are_rules_edited() -> bool:
 
 
 def _decoded(source: bytes) -> str:
+    """Decode a source file, without a byte order mark, and without failing on invalid bytes."""
     return source.decode("utf-8-sig", "replace")
 
 
 def _form(text: str, *, is_typed: bool = False) -> str:
+    """Return a text for comparing a module's code, without comments, docstrings and layout."""
     return form_of(parse_stripped(text, is_typed=is_typed))
 
 
@@ -142,4 +144,5 @@ def import_recorded_rules() -> None:
     package.__path__.insert(0, str(PATH))
     for name in current_sources().keys() - recorded_sources().keys():
         if not name.startswith(TARGET):
-            sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment]
+            # None in `sys.modules` makes the import of that name fail.
+            sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment] # Python allows it

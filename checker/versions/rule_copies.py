@@ -5,6 +5,12 @@ same values, and their results can be compared.
 
 Code outside `reference` that imports a rule would still call the imported one. So the copy can also
 load such *callers* a second time, and their imports of `reference` then lead into the copy.
+
+The copy's modules never enter `sys.modules`. They run with builtins of their own, whose
+`__import__` leads into the copy. Their syntax trees are rewritten in two ways. Each class gets the
+decorator `__share__`, which returns the imported class of the same name. A shared class has the
+imported methods, so for the methods that the copy has to run itself, `span.cut(3)` becomes
+`__member__(span, "cut")(3)`, which finds the method in the copy's own version of the class.
 """
 
 import ast
@@ -93,6 +99,10 @@ class RuleCopy:
         return INSTALLED / "reference" / file
 
     def _module(self, name: str) -> ModuleType:
+        """Return the copy's module of this name, and run its code on the first call.
+
+        A package, or a module that this version lacks, is an empty module.
+        """
         if name not in self._modules:
             module = ModuleType(name)
             if (code := self._code_of(name)) is not None:
@@ -128,6 +138,7 @@ class RuleCopy:
         if not names:
             raise ImportError(f"write `from {name} import ...`")
         module = self._module(name)
+        # In `from package import module`, the name is a submodule that has to be loaded first.
         for each in names:
             if f"{name}.{each}" in self._files:
                 setattr(module, each, self._module(f"{name}.{each}"))

@@ -67,7 +67,10 @@ class _Version:
         }
 
     def uses(self) -> Iterator[tuple[str, str]]:
-        """Yield the pairs of a definition and one that it may use."""
+        """Yield the edges of the dependency graph: a definition, and one that it may use.
+
+        The graph comes from names alone, so it may have more edges than the real uses.
+        """
         for file, own in self.by_file.items():
             module = module_of(file)
             for name, definition in own.items():
@@ -76,10 +79,12 @@ class _Version:
                     yield user, definition.declared
                 elif not isinstance(definition.node, ast.ClassDef):
                     yield from ((user, used) for used in self._used_in(definition.node, module))
+                # Whoever uses a class also uses its fields and special methods.
                 if "." in name and is_shared(name, definition):
                     yield user.rpartition(".")[0], user
 
     def _used_in(self, definition: ast.stmt, module: str) -> Iterator[str]:
+        """Yield the full name of everything that a definition in this module may refer to."""
         for node in ast.walk(definition):
             if isinstance(node, ast.Name):
                 yield f"{module}.{node.id}"
@@ -102,6 +107,7 @@ def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
 
 
 def _full_name(edit: Edit) -> str:
+    """Return the name of an edited definition with its module's, as in `package.store.step`."""
     return f"{module_of(edit.path.removeprefix('reference/'))}.{edit.name}"
 
 
@@ -129,7 +135,10 @@ class RuleEdit:
 
     @cached_property
     def is_all_probed(self) -> bool:
-        """Whether a call that passes no probe has its recorded result, as no value is edited."""
+        """Whether every edit shows in a probe, which an edited constant of a module does not.
+
+        If so, a call that passes no probe has the same result in both versions.
+        """
         return all(
             isinstance(new.node, ast.FunctionDef) or is_shared(edit.name, new)
             for edit, _, new in self._replaced()
@@ -141,6 +150,7 @@ class RuleEdit:
 
     @cached_property
     def _declarations(self) -> list[Declaration]:
+        """The edits that no run may show, or else the constants whose computed value changed."""
         found = []
         for edit in self.edits:
             name = _full_name(edit)
@@ -164,6 +174,7 @@ class RuleEdit:
                         yield Declaration(edit, *values)
 
     def _copies(self, path: str) -> Copies:
+        """Return both loaded versions, for questions about the module at this path."""
         return Copies(module_of(path.removeprefix("reference/")), self.recorded, self.current)
 
     def numbers(self) -> list[int]:
@@ -191,6 +202,7 @@ class RuleEdit:
         return sorted(found, key=lambda clause: (clause[:3], int(clause[4:])))
 
     def _edits(self) -> Iterator[Edit]:
+        """Yield the definitions that were changed, added or removed, file by file."""
         for file in sorted({*self._old.texts, *self._new.texts}):
             old, new = self._old.texts.get(file, ""), self._new.texts.get(file, "")
             if old == new:
@@ -199,6 +211,7 @@ class RuleEdit:
             yield from edits_between(path, old, new)
 
     def _replaced(self) -> Iterator[tuple[Edit, Definition, Definition]]:
+        """Yield each edit of a definition that both versions have, with the old and new one."""
         for edit in self.edits:
             name = _full_name(edit)
             if name in self._old.definitions and name in self._new.definitions:
@@ -214,6 +227,7 @@ class RuleEdit:
         return found
 
     def _probed_copy(self, version: _Version, other: _Version) -> RuleCopy:
+        """Load one version, with probes on the branches in which it differs from `other`."""
         edited = {_full_name(each): each for each in self.edits}
         trees = {file: ast.parse(text) for file, text in version.texts.items()}
         for file, tree in trees.items():
@@ -231,13 +245,14 @@ class RuleEdit:
     def _add_probes(
         self, node: ast.FunctionDef, edit: Edit, version: _Version, other: _Version
     ) -> None:
+        """Insert probes for the edited branches into a function of `version`, and list them."""
         full, is_recorded = _full_name(edit), version is self._old
         name = f"{'recorded' if is_recorded else 'current'} {full}"
         call = Probe(name, None, edit.path, node.lineno, edit.name, "never called", is_recorded)
         stripped, counterpart = version.definitions[full].node, other.definitions.get(full)
         assert isinstance(stripped, ast.FunctionDef)
         branches = edited_branches(stripped, counterpart.node if counterpart else None)
-        # What may not happen is raised, so no run has to get there.
+        # A branch that only raises is for cases that must not happen, so no run has to take it.
         probes = probes_for([each for each in branches if not each.is_failure], call)
         insert_probes(node, {number: probe.name for number, probe in probes.items()})
         self.probes += probes.values()
@@ -246,6 +261,7 @@ class RuleEdit:
 
 
 def _is_cache(decorator: ast.expr) -> bool:
+    """Whether a decorator is a cache, such as `@cache` or `@lru_cache(maxsize=8)`."""
     return ast.unparse(decorator).partition("(")[0].endswith("cache")
 
 

@@ -41,6 +41,7 @@ class Snapshot:
         return min([*changed, *self._saved_early], default=None)
 
     def _current_stamps(self) -> dict[str, Stamp]:
+        """Return the times and the size of each matching file, by its relative path."""
         stamps = {}
         for pattern in self._patterns:
             for path in INSTALLED.glob(pattern):
