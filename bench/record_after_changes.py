@@ -2,15 +2,10 @@
 
     python -m bench.record_after_changes [PATCH...]
 
-Each patch is applied to a copy of the whole checkout. There `make record` runs, and then the tests
-of the released revisions, of the stored patches and of the records. The tests of the chapter and of
-the roles are left out, because the author of a change has to update those. The exit code is 1 if
-anything fails.
-
-The cases, links and programs that were released for the latest revision are tried apart. They run
-with today's roles, so a change that they can notice, such as a new field in a message to a released
-program, breaks them. No record can help there: the row then says that the change needs a new
-revision before it is released.
+Each patch is applied to today's rules, in a copy of the whole checkout. There `make record` runs,
+and then the tests of the released revisions, of the stored patches and of the records. The tests of
+the chapter and of the roles are left out, because the author of a change has to update those. The
+exit code is 1 if anything fails.
 
 The default patches were chosen because the proof accepts them as they are. After most other correct
 changes, `make record` stops at the proof, which asks for a new guarantee or for `--assume-uniform`.
@@ -39,6 +34,8 @@ TESTS = (
     # Revisions.
     "tests/target/test_target_revisions.py",
     "tests/project/test_released.py::test_every_released_name_can_be_used_as_it_was",
+    "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state",
+    "tests/project/test_released_programs.py",
     "tests/library/test_library_older_functions.py",
     # Stored patches.
     "tests/project/test_pinned_patches.py",
@@ -49,10 +46,6 @@ TESTS = (
     "tests/project/test_recorded_rules.py",
     "tests/prove/test_target_inputs.py",
 )
-PROGRAMS = "tests/project/test_released_programs.py"
-LINKS = "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state"
-OF_LATEST = "b518dc47 or released_link"
-"""Selects the tests of what was released for the latest revision."""
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-m", "not long")
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", "__pycache__")
 
@@ -69,14 +62,10 @@ def result_after(patch: Path, root: Path, cache: Path) -> str:
         # The copy has no `.venv` of its own, and needs none.
         "make record": ["make", "record", f"BIN={Path(sys.executable).parent}", "READY="],
         "the tests": [*PYTEST, *TESTS],
-        "the files of earlier releases": [*PYTEST, PROGRAMS, "-k", f"not ({OF_LATEST})"],
     }
     for name, command in steps.items():
         if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
             return f"{name} failed"
-    command = [*PYTEST, PROGRAMS, LINKS, "-k", OF_LATEST]
-    if subprocess.run(command, cwd=root, env=variables, check=False).returncode:
-        return "passes, but needs a new revision"
     return "passes"
 
 
@@ -92,7 +81,7 @@ def main() -> int:
             result = result_after(patch, Path(folder, str(number)), Path(folder, "cache"))
             seconds = cpu_seconds_of_children() - begun
             rows.append(f"{patch.stem}: {result}, {seconds:.0f} CPU s")
-            has_failed |= not result.startswith("passes")
+            has_failed |= result != "passes"
     print(*rows, sep="\n")
     return int(has_failed)
 
