@@ -33,6 +33,7 @@ class _Unused(type):
     """
 
     def __getattr__(cls, name: str) -> "_Unused":
+        """Return another placeholder, except for the special names that Python looks up."""
         if name.startswith("__"):
             raise AttributeError(name)
         return _Unused(name, (), {})

@@ -153,7 +153,11 @@ def a_copy_loses_records_only_by_damage_or_when_unlisted(
 
 
 def only_a_whole_copy_is_healed(segment: AnySegment, disk: Disk, new: CopyHistory) -> Formula:
-    """[TGT-12] A copy's move never falls. It rises, or a lost copy returns, only if it is whole."""
+    """[TGT-12] A copy's move never falls. It rises, or a lost copy returns, only if it is whole.
+
+    A copy counts as healed if its move number rises, or if it was damaged or removed and is intact
+    again. In both cases the segment must be sealed, and the copy must reach the sealed end.
+    """
     old = segment.copy(disk)
     has_returned = all_of(negation(old.is_sound), new.is_sound)
     is_healed = any_of(has_returned, ascending(old.move + 1, new.move))
@@ -245,7 +249,7 @@ def _with_replicas(
 
 
 def predecessor(segment_id: SegmentId) -> SegmentId:
-    """Return the id before a segment's in its range."""
+    """Return the id of the previous segment of the same range."""
     return SegmentId(segment_id.range_id, Sequence(segment_id.seq - 1))
 
 

@@ -64,7 +64,10 @@ def an_inventory_was_once_true(history: History, inventory: Inventory) -> Formul
 
 
 def a_coordinator_keeps_no_brief_view(views: Map[TopicName, Topic]) -> Formula:
-    """[TGT-50] A coordinator knows of each segment that expires with a later one."""
+    """[TGT-50] A coordinator knows of each segment that expires with a later one.
+
+    Expiring a segment also expires all earlier ones, so none may be omitted from the view.
+    """
     return all_of(*map(guarantees.omits_nothing, views.values()))
 
 

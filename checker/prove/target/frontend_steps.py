@@ -75,7 +75,11 @@ def a_roll_waits_for_a_head(job: Job) -> Formula:
 
 
 def a_job_holds_no_records_back(page: Page) -> Formula:
-    """[TGT-42] A consume that goes on has only a cursor and skips, and no records yet."""
+    """[TGT-42] A consume that goes on has only a cursor and skips, and no records yet.
+
+    `page` is what a consume has collected so far. A record kept there would need an invariant of
+    its own, so the proof requires that there is none.
+    """
     cursor = page.cursor
     return not page.records and isinstance(cursor, Cursor) and ascending(0, cursor.source)
 

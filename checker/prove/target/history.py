@@ -161,7 +161,10 @@ class AnyHistory(History):
         return replace(self, changes=(*self.changes, *changes))
 
     def is_given(self, value: object, owner: Owner = None) -> bool:
-        """Whether a value is an input. A lemma shows that its invariant outlasts each change."""
+        """Whether a value is an unchanged input of the step, so that its invariant is known.
+
+        The invariant was assumed before the step, and the lemmas show that each change keeps it.
+        """
         return id(value) in self.given and self.given[id(value)][1] == owner
 
     def range(self, range_id: RangeId) -> RangeHistory:
@@ -372,4 +375,5 @@ def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`
 
 
 def _is_same_request(one: RequestId, other: RequestId) -> Formula:
+    """Return the formula that two request ids are equal. Unlike `==`, this does not branch."""
     return all_equal(request_key(one), request_key(other))

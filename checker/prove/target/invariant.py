@@ -98,7 +98,11 @@ def _is_durable(segment: AnySegment, end: int) -> Formula:
 
 
 def only_sealed_and_covered_segments_expire(segment: AnySegment) -> Formula:
-    """[TGT-27] Segments expire oldest first, after their seal, and only on request."""
+    """[TGT-27] Segments expire oldest first, after their seal, and only on request.
+
+    The three counters are the segment numbers below which the range's segments have been opened,
+    have expired, and have been requested for removal.
+    """
     opened, expired, covered = segment.range
     is_in_order = all_of(ascending(0, expired, opened), ascending(expired, covered))
     return all_of(is_in_order, implies(segment.is_expired, segment.is_sealed))
@@ -177,7 +181,10 @@ def a_copy_is_a_prefix(segment: AnySegment, disk: Disk) -> Formula:
 
 
 def the_primary_has_all_that_it_wrote(segment: AnySegment, disk: Disk) -> Formula:
-    """[TGT-3] A sound primary has every record, unless healing has made its copy anew."""
+    """[TGT-3] A sound primary has every record, unless healing has made its copy anew.
+
+    A healed copy is closed and reaches the sealed end, which may be below `written`.
+    """
     copy = segment.copy(disk)
     is_healed = all_of(
         segment.is_sealed, negation(copy.is_open), ascending(segment.seal_end, copy.end)
@@ -187,7 +194,10 @@ def the_primary_has_all_that_it_wrote(segment: AnySegment, disk: Disk) -> Formul
 
 
 def a_replica_of_a_head_holds_what_it_confirmed(segment: AnySegment, disk: Disk) -> Formula:
-    """[TGT-7] Before the seal, only damage takes records or a fence from a replica."""
+    """[TGT-7] Before the seal, only damage takes records or a fence from a replica.
+
+    So the copy of an active segment's replica is never removed.
+    """
     copy = segment.copy(disk)
     is_kept = all_of(copy.is_sound, ascending(copy.confirmed, copy.end))
     is_of_head = all_of(

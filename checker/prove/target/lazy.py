@@ -151,18 +151,21 @@ class AnySet(AbstractSet[object]):
         return plain is not None and either_answer(f"{self.name} has b{plain}")
 
     def __iter__(self) -> Iterator[object]:
+        """Yield the members, which makes the choice for every broker."""
         return (broker for broker in self.brokers if broker in self)
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
 
     def __or__(self, more: AbstractSet[object]) -> "AnySet":
+        """Return the union without choosing any member. The shared name keeps the choices alike."""
         return AnySet(self.name, self.brokers, (*self.others, more))
 
     __ror__ = __or__
 
     @classmethod
     def _from_iterable(cls, brokers: Iterable[object]) -> frozenset[object]:  # type: ignore[override] # the result of other operators
+        """Give the other set operators, such as `-`, a plain frozenset as their result."""
         return frozenset(brokers)
 
 

@@ -31,6 +31,7 @@ class Name(str):
         raise NotSymbolicError(f"it calls {method} on a name, which may be any")
 
     def __contains__(self, part: object) -> bool:
+        """Explore both answers, because the real name may or may not have this substring."""
         return either_answer(f"{self} contains {part}")
 
     def __getitem__(self, _: object) -> NoReturn:
@@ -49,9 +50,11 @@ class AnyString:
         """The plain values among which a role may look it up."""
 
     def __eq__(self, other: object) -> bool:
+        """Compare the codes, which branches. An integer is the name of a broker."""
         return isinstance(other, str | bytes | int) and self.code == code_of(other)
 
     def __lt__(self, other: object) -> bool:
+        """Order strings by their codes. An unknown code can lie on either side of any other."""
         return self.code < code_of(other)
 
     def __hash__(self) -> int:

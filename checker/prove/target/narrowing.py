@@ -294,6 +294,7 @@ FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
 """The fields that are empty in each case that does not vary an aspect."""
 
 ALL = ~Varies(0)
+# Groups of aspects that the cases often vary together.
 SHAPES = Varies.RANGES | Varies.MERGES
 RETENTION = Varies.AGE_LIMITS | Varies.BYTE_LIMITS
 PLACEMENT = Varies.RACKS | Varies.SUSPECTS | Varies.RANKINGS
@@ -323,6 +324,7 @@ WIDER = (
     "any inventories of all brokers, and two records wherever a loop goes through records",
 )
 
+# Cases of a coordinator's tick. They have names because `coordinator_steps` tests for them.
 NO_VIEW = Case("one inventory and no view", ALL & ~SHAPES & ~Varies.TRANSFERS, 0)
 ANY_COPY = Case("any copy at b1 or the spare", SHAPES, 1)
 TWO_COPIES = Case("two copies at b1", Varies.RANGES, 0)

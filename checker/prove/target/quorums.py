@@ -18,7 +18,11 @@ from malachi_model.reference.target.messages import Status
 
 
 def an_agreed_end_has_two_majorities(heard: closing.Closing, end: int) -> Formula:
-    """[TGT-18] A majority is fenced at or below the end of a seal, and a majority reaches it."""
+    """[TGT-18] A majority is fenced at or below the end of a seal, and a majority reaches it.
+
+    The first majority ensures that no record above `end` was acknowledged. The second ensures that
+    the records below `end` are stored on a majority.
+    """
     ends = [heard.ends.get(disk) for disk in heard.segment.replicas]
     return all_of(
         majority(reported is not None and ascending(reported, end) for reported in ends),

@@ -49,7 +49,10 @@ class Contents(Protocol):
 
 
 class Chunk:
-    """What a loop gets for all records of one piece: it can only sum sizes and look at a key."""
+    """Stands for all records of a piece in one iteration of a loop.
+
+    That is enough for a loop that sums the records' sizes or looks at their key.
+    """
 
     def __init__(self, contents: Contents, piece: Piece) -> None:
         self._contents, self._piece = contents, piece
@@ -85,6 +88,7 @@ class Run(SymbolicLength):
         return type(self)(other.contents if isinstance(other, Run) else self.contents, *pieces)
 
     def __radd__(self, other: object) -> "Run":
+        """Handle `() + run`, as when records are appended to an empty tuple."""
         return type(self)(self.contents, *self._known_pieces(other)) + self
 
     def _known_pieces(self, other: object) -> tuple[Piece, ...]:
@@ -135,6 +139,7 @@ class Records(Run):
     """The records of a span or of a batch."""
 
     def __iter__(self) -> Iterator[Chunk]:
+        """Yield one `Chunk` for each piece, since the number of records is unknown."""
         return (Chunk(self.contents, piece) for piece in self._turns())
 
     def _turns(self) -> Iterator[Piece]:

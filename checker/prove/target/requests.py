@@ -131,7 +131,10 @@ def a_vnode_confirms_what_it_accepted(event: Event, entry: Entry | None, sent: D
 
 
 def a_vnode_remembers_its_decisions(before: Entry, after: Entry) -> Formula:
-    """[TGT-30] A result stays until its client's next one, and none acknowledges a record."""
+    """[TGT-30] A result stays until its client's next one, and none acknowledges a record.
+
+    Each client's entry is either unchanged, or replaced by one with a higher request number.
+    """
     if is_kept(before, after, "decided"):
         return True
     kept = (
@@ -148,7 +151,11 @@ def no_decision_is_about_records(decided: Map[Address, tuple[int, Result]]) -> F
 
 
 def a_command_is_for_one_version(accepted: Operate | None, before: Topic, after: Topic) -> Formula:
-    """[TGT-30] A command applies only to the version that it names, which never returns."""
+    """[TGT-30] A command applies only to the version that it names, which never returns.
+
+    `accepted` is the command that this step has applied, if any. A topic's version never falls, and
+    each applied command raises it, so a duplicate of the command cannot apply again.
+    """
     if accepted is None:
         return ascending(before.version, after.version)
     is_current = equal(accepted.version, before.version)
@@ -156,7 +163,11 @@ def a_command_is_for_one_version(accepted: Operate | None, before: Topic, after:
 
 
 def only_a_deletion_unlists_a_range(command: object, before: Topic, after: Topic) -> Formula:
-    """[TGT-28] A range stays in the metadata until a client deletes its topic, and not longer."""
+    """[TGT-28] A range stays in the metadata until a client deletes its topic, and not longer.
+
+    After a `DeleteTopic` the metadata has no range. Otherwise it has the old ranges, and one for
+    each new log.
+    """
     old, new = set(before.metadata.ranges), set(after.metadata.ranges)
     added = set(after.logs) - set(before.logs)
     is_deleted = isinstance(command, DeleteTopic) and command.topic == before.name
@@ -183,7 +194,10 @@ def a_topic_has_the_policy_that_was_bound(command: object, before: Topic, after:
 
 
 def a_deletion_ends_before_the_name_is_used_again(command: object, before: Topic) -> Formula:
-    """[TGT-31] A topic is created only when no deleted range of its name can take a record."""
+    """[TGT-31] A topic is created only when no deleted range of its name can take a record.
+
+    So at a `CreateTopic`, all segments that remain under this name must be sealed.
+    """
     if not isinstance(command, CreateTopic):
         return True
     return all(it.seal is not None for log in before.logs.values() for it in log.segments)

@@ -92,7 +92,11 @@ def a_primary_counts_only_what_was_confirmed(
 def a_pending_answer_waits_for_its_batch(
     history: History, segment_id: SegmentId, waiter: Waiter
 ) -> Formula:
-    """[TGT-4] A pending answer is true as soon as a majority has the records below its end."""
+    """[TGT-4] A pending answer is true as soon as a majority has the records below its end.
+
+    For a `Stored`, the batch is written at the offset in the reply, and the waiter's `end` is the
+    end of that batch.
+    """
     answer = waiter.answer
     is_here = all_equal(key_of(answer.segment_id), key_of(segment_id))
     # An `Absent` has to be true already. A `Stored` lacks only the majority's confirmation.
@@ -119,7 +123,11 @@ def only_expired_copies_are_forgotten(history: History, marks: Map[RangeId, int]
 
 
 def a_watermark_never_falls(before: Map[RangeId, int], after: Map[RangeId, int]) -> Formula:
-    """[TGT-53] A store never takes a copy that it has forgotten for one that it has not had."""
+    """[TGT-53] A store never takes a copy that it has forgotten for one that it has not had.
+
+    If the watermark fell, the store could create a forgotten copy anew, as an open one, although
+    the old copy was fenced.
+    """
     return all_of(*(ascending(mark, after.get(range_id, 0)) for range_id, mark in before.items()))
 
 

@@ -57,7 +57,7 @@ ORIGINALS = {
 
 
 def edited_originals() -> Iterator[str]:
-    """Describe each edit that a substitute would hide."""
+    """Describe each edit that the proof would not see, because it replaces the edited code."""
     advice = "see checker/prove/target/substitutes.py"
     functions = [
         vars(values).get("encoded_size"),
@@ -69,10 +69,12 @@ def edited_originals() -> Iterator[str]:
         name, found = getattr(function, "__qualname__", repr(function)), _hash_of(function)
         if ORIGINALS.get(name) != found:
             yield f"the proof replaces {name}, which was edited (its hash is {found}): {advice}"
+    # A module's own `len` or `replace` would be overwritten by the substitute.
     for module in (*modules_in(target), controlplane):
         for name in _SUBSTITUTES:
             if vars(module).get(name, replace) not in (replace, dataclasses.replace):
                 yield f"the proof replaces {name}, which {module.__name__} defines anew: {advice}"
+    # The history's keys and the claims read just these fields, so they would ignore a new one.
     for kind, known in {**_IDS, Cursor: ("source", "offset"), Send: ("to", "message")}.items():
         if tuple(field_types(kind)) != known or special_methods(kind):
             yield f"the proof knows {kind.__name__} only as {' and '.join(known)}: {advice}"

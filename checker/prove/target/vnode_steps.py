@@ -68,7 +68,11 @@ Tokens = Mapping[VnodeId, int]
 
 
 def a_vnode_lists_the_history(history: History, range_id: RangeId, log: Log) -> Formula:
-    """[TGT-22] A range lists each segment that has not expired, with its seal and its replicas."""
+    """[TGT-22] A range lists each segment that has not expired, with its seal and its replicas.
+
+    Unlike a view, the owner's log is current: it omits nothing, its counters equal those of the
+    history, and it starts at the seal of the last expired segment.
+    """
     first_seq, known = log.next_seq - len(log.segments), history.range(range_id)
     last_expired = history.segment(SegmentId(range_id, Sequence(first_seq - 1)))
     is_current = (
@@ -102,7 +106,11 @@ def _given_to(before: Vnode, after: Vnode) -> Ring:
 def a_ring_changes_only_by_a_handover(
     tokens: Tokens, event: Event, before: Vnode, after: Vnode
 ) -> Formula:
-    """[TGT-33] A vnode gives names up only in a handover, and gets them only from one."""
+    """[TGT-33] A vnode gives names up only in a handover, and gets them only from one.
+
+    A ring only grows. A vnode that has already joined may add a new vnode only if that vnode's
+    token lies on its own arc, and it must keep a handover for the new vnode.
+    """
     if after.name != before.name or not before.ring <= after.ring <= tokens.keys():
         return False
     # The vnode joins, and has to take its ring from the handover.
