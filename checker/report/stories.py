@@ -319,7 +319,7 @@ if TYPE_CHECKING:
 def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
     """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
     from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
-    from rich.text import Text  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415 - slow to import
 
     yield Text(title, style="bold")
     table = Table(show_header=False, box=None, pad_edge=False)
@@ -344,9 +344,9 @@ def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["Render
 def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
     """Yield a counterexample as Rich renderables."""
     # Only here: a pipe needs none of it, and it is slow to import.
-    from rich.padding import Padding  # noqa: PLC0415
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
+    from rich.padding import Padding  # noqa: PLC0415 - slow to import
+    from rich.table import Table  # noqa: PLC0415 - slow to import
+    from rich.text import Text  # noqa: PLC0415 - slow to import
 
     if not told.steps:
         yield Text(UNBROKEN)

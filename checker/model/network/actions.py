@@ -1,4 +1,10 @@
-"""What can happen in a network. A run is a list of these actions."""
+"""What can happen in the simulated network. A run is a list of these actions.
+
+The roles are deterministic, so the actions are the only choices in a run, and replaying the list
+gives the same run again. For example, `Ask` puts a client's request in flight, `Deliver` hands the
+request to a frontend, and the frontend's own messages then stay in flight until a later `Deliver`
+or `Drop` names them.
+"""
 
 from dataclasses import dataclass
 from typing import NamedTuple

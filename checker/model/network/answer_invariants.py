@@ -390,7 +390,11 @@ def a_wrong_request_is_refused(truth: Truth, call: Call) -> str | None:
 
 
 def _is_about_the_cursor(truth: Truth, call: Call) -> bool:
-    """Whether a result is a refusal that `a_cursor_beyond_the_end_is_refused` checks."""
+    """Whether a consume or a commit is refused as invalid, which may be because of its cursor.
+
+    `a_cursor_beyond_the_end_is_refused` checks such a refusal, so the other invariants leave it
+    alone.
+    """
     has_cursor = isinstance(call.operation, Consume | Commit)
     return has_cursor and isinstance(call.result, InvalidArgument) and truth.terms.checks_cursors
 
@@ -470,7 +474,7 @@ def _is_so_of_brokers(truth: Truth, membership: Membership, call: Call) -> bool:
 
 
 def _could_be_too_few(truth: Truth, in_service: AbstractSet[Broker], leaving: Broker) -> bool:
-    """Whether the brokers that would be left might be unable to take a new segment."""
+    """Whether a vnode may refuse to retire `leaving`, as the others might be too few."""
     left = in_service - {leaving}
     if not truth.terms.retires_only_spare_brokers:
         return len(left) < truth.settings.replicas

@@ -1,6 +1,8 @@
 """What became of a batch: what its producer was told of each part, and what the log has of it.
 
-How a frontend divides a batch is its own choice, so the judges go by the keys of the records.
+A batch may have keys that belong to different ranges. The frontend then divides it into *parts*,
+and each part succeeds or fails by itself. How a frontend divides a batch is its own choice, so the
+invariants compare records key by key, and not part by part.
 """
 
 from collections.abc import Collection, Iterable
@@ -48,7 +50,11 @@ def with_keys(records: Iterable[Record], keys: Collection[Key]) -> list[Record]:
 
 
 def in_log(truth: Truth, call: Call) -> list[Record]:
-    """Return the records of a batch that are sealed in, acknowledged or served."""
+    """Return the records of a batch that the log has for good, with any duplicates.
+
+    A record counts if it lies below its segment's seal. In an active segment, it counts only if it
+    lies below an offset that some client was told of, because a later seal may cut the rest off.
+    """
     if not isinstance(call.operation, Produce):
         return []
     found, number = [], call.request.number

@@ -1,7 +1,11 @@
-"""The description of an exhaustive scope of the target: its cluster, and what may happen in it.
+"""The description of a scope of the target: a small cluster, and what may happen in it.
 
-It is plain data, as the table `network` of a scope in `scopes.toml` gives it. `scope_lines` reads
-the lines in it.
+An exhaustive search ends only if the number of states is finite, so a scope lists every request,
+tick and fault. For example, with the requests `p1 asks f1 to produce a` and the fault `b1 dies`,
+the search tries the death of b1 at every point of that produce.
+
+The class is plain data, as the table `network` of a scope in `scopes.toml` gives it. `scope_lines`
+parses the lines in it.
 """
 
 from collections.abc import Mapping
@@ -48,7 +52,7 @@ class Bounds:
     most_states: int | None = None
     """After so many states, a search gives up."""
     service_samples: int = 0
-    """From how many of its states service is demanded."""
+    """From how many of its states liveness is checked, by ending the faults there."""
 
     newcomers: int = 0
     """How many further brokers run, and wait for an operator to add them."""
@@ -66,11 +70,15 @@ class Bounds:
 
     @property
     def is_uncut(self) -> bool:
-        """Whether the scope is for the covering search, which needs no link to be cut."""
+        """Whether this is a lossy-network scope, in which any message may be lost or repeated.
+
+        The covering search checks such a scope. It is called *uncut* because no link has to be cut
+        (listed in `lost`) to keep the search small.
+        """
         return self.most_segments is not None
 
     def segments_for(self, range_number: int) -> int:
-        """Return how many segments a range of an uncut scope may get."""
+        """Return how many segments a range may get, in a scope that sets `most_segments`."""
         if isinstance(self.most_segments, int):
             return self.most_segments
         return dict(enumerate(self.most_segments or ())).get(range_number, 0)

@@ -1,7 +1,11 @@
 """JSON for the messages, events, settings and actions of the target, derived from their types.
 
-A class is an object of its fields. One that can occur among others has its name in `type`.
-`docs/reference/target-json.md` has all rules, and `target_schema` returns them as JSON Schema.
+A *codec* is an encoder, a decoder and a JSON Schema for one type. They are derived from the type
+annotations, so that a new message or field of the protocol needs no code here.
+
+A class becomes an object of its fields. If it can occur in a union with other classes, the object
+also has the class's name in `type`. For example, `Elapse(ms=5)` becomes `{"type": "Elapse", "ms":
+5}`. `docs/reference/target-json.md` has all rules, and `target_schema` returns them as JSON Schema.
 """
 
 import re
@@ -80,6 +84,7 @@ def field_types(kind: type, revision: int = LATEST) -> dict[str, Any]:
 
 
 def _defaults(kind: type) -> dict[str, object]:
+    """Return the default of each field of a dataclass or a named tuple that has one."""
     if is_dataclass(kind):
         return {it.name: it.default for it in fields(kind) if it.default is not MISSING}
     return dict(vars(kind)["_field_defaults"])
@@ -97,7 +102,7 @@ def _nulls(kind: type) -> dict[str, object]:
 
 
 class Codecs:
-    """Derives the codec of any type of the target. Those of a revision read the same JSON."""
+    """Derives the codec of any type of the target, for one revision of the protocol."""
 
     def __init__(self, *, is_brief: bool = False, revision: int = LATEST) -> None:
         self.revision = revision
@@ -122,6 +127,7 @@ class Codecs:
         return self._known[kind]
 
     def _derive(self, kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 - one case for each kind of type
+        """Build the codec of a type from the codecs of the types that it is made of."""
         origin, args = get_origin(kind), get_args(kind)
         if isinstance(kind, NewType):
             return self.of(kind.__supertype__)
@@ -147,7 +153,11 @@ class Codecs:
         return wire_codecs.named_codec(name, self._record(kind), self.book)
 
     def _union(self, members: Sequence[Any]) -> Codec[Any]:
-        """Return the codec of some classes with a `type`, or of one type and some constants."""
+        """Return the codec of a union.
+
+        JSON has to show which member a value belongs to. So the members have to be classes with a
+        `type` field, or one other type, plus any constants such as None or `"start"`.
+        """
         if replies.Refusal in members:
             members = [*(each for each in members if each is not replies.Refusal), *REFUSALS]
         if TAGGED.issuperset(members):
@@ -210,6 +220,7 @@ class Codecs:
         return Codec(encode, decode, schema)
 
     def _tagged_union(self, members: Sequence[type]) -> Codec[Any]:
+        """Return the codec of several classes, which the `type` field of the JSON tells apart."""
         codecs = {each: self.of(each) for each in members if has_class(self.revision, each)}
         by_name = {kind.__name__: codec for kind, codec in codecs.items()}
 
@@ -297,12 +308,14 @@ def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Map[Any, Any]]:
 
 
 def _refuse_repeats(values: Sequence[object], path: str) -> None:
+    """Raise MalformedError if a value occurs twice in the list at `path` of a JSON document."""
     for value, count in Counter(values).items():
         if count > 1:
             raise MalformedError(f"{path} has {wire_codecs.key_text(value)} more than once")
 
 
 def _encode_bytes(value: bytes) -> Term:
+    """Write bytes as a readable string if they are valid UTF-8, and otherwise as a blob."""
     try:
         return value.decode()
     except UnicodeDecodeError:

@@ -60,7 +60,11 @@ def _has_had_a_loss(run: Sequence[Played], broker: Broker) -> bool:
 
 
 def _suspicions(run: Sequence[Played], broker: Broker) -> int:
-    """Count the coordinators' ticks that suspect a broker, and the repeats of their messages."""
+    """Return an upper bound on the ticks for which a broker's grace period may have run.
+
+    These are the ticks at which a coordinator suspects the broker, plus each repeated delivery of a
+    message that such a tick has sent.
+    """
     count, sent = 0, set()
     for played in run:
         match played.action:

@@ -1,4 +1,10 @@
-"""The goals of a scope: conditions on one state, which show that the search reaches its race."""
+"""The goals of a scope: conditions on one state, which show that the search reaches its race.
+
+A search that finds no violation says little if the race that it was written for never happens. So a
+scope names states that have to be reachable. For example, a goal with the lines `t/r0/s0 is sealed`
+and `p1.1 waits` demands a state in which the segment is sealed while the request p1.1 has no reply
+yet. This module parses such lines into predicates on state variables.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -63,6 +69,7 @@ def conditions_of(goal: Goal) -> tuple[Condition, ...]:
 
 
 def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: C901, PLR0911 - one case for each kind
+    """Parse one line of a goal. Raises LineError if the line is not a condition."""
     layout = reader.layout
     match line.replace(": ", " ").split():
         case [sender, "->", to, kind] if kind in KINDS:
@@ -107,16 +114,18 @@ def _is_in_flight(kind: str, link: Link) -> bool:
 
 
 def _is_about_to_race(race: str, judges: Judges, facts: Facts, node: Node, link: Link) -> bool:
+    """Whether a message on a link would cause the named race if it reached the node now."""
     return any(race in races_at(judges.truth(facts), node, message) for message, _ in link)
 
 
 def _has_result(request: str, wanted: str, calls: Calls) -> bool:
+    """Whether the request with this name has the reply that the words `wanted` describe."""
     named = (call for call in calls.values() if request_name(call.request) == request)
     return any(wanted in _words_for(call.result) for call in named)
 
 
 def _words_for(result: Result | None) -> set[str]:
-    """Return all that a goal may call a result."""
+    """Return all words with which a goal may describe a reply, such as `Page` or `2 records`."""
     words = {"None" if result is None else type(result).__name__}
     if isinstance(result, Page):
         words |= {"Page", f"{len(result.records)} record", f"{len(result.records)} records"}
@@ -127,10 +136,12 @@ def _words_for(result: Result | None) -> set[str]:
 
 
 def _listed(wanted: SegmentId, facts: Facts) -> Segment | None:
+    """Return a segment as the latest metadata has it, or None if it is not there."""
     return facts.listings[TOPIC][-1].topic.segment(wanted)
 
 
 def _is_at_stage(wanted: SegmentId, stage: str, facts: Facts) -> bool:
+    """Whether a segment is `open`, `sealed`, `moved` or `expired`. A moved one is also sealed."""
     segment = _listed(wanted, facts)
     if segment is None:
         return stage == "expired" and facts.listings[TOPIC][-1].topic.has_expired(wanted)
@@ -153,6 +164,8 @@ def _proposes(wanted: SegmentId, vnode: Vnode) -> bool:
 
 
 def _has_copy(wanted: SegmentId, status: Status, store: Store) -> bool:
+    """Whether a store's copy of a segment has this status."""
     if wanted in store.copies:
         return store.copies[wanted].status is status
+    # A store keeps no entry for an expired copy, only a number below which all have expired.
     return status is Status.REMOVED and wanted.seq < store.expired.get(wanted.range_id, 0)

@@ -1,7 +1,13 @@
-"""The history of a segment: the facts, known to no role, in which guarantees are stated.
+"""The history variables in which the guarantees of messages are stated. No role can read them.
 
-A run supplies them as plain values (`message_judge.py`), and the proof as unknowns. So each
-question is answered with a `Formula`, which is a bool in a run.
+A message may arrive long after it was sent, so what it guarantees has to stay true for ever. "The
+copy on b2 ends at 5" does not, but "b2 once confirmed the records below 5" does. The classes here
+give access to such facts about the past of each range, segment and copy.
+
+A run supplies the facts as plain values (`message_judge.py`), and the proof as unknowns of a
+solver. So each question is answered with a `Formula`, which is a bool in a run. Formulas are built
+with `all_of`, `any_of` and `equal`, and `ascending(a, b, c)` means `a <= b <= c`. A segment is
+*covered* once somebody has asked for its removal, for example by deleting its topic.
 """
 
 from abc import ABC, abstractmethod
@@ -58,7 +64,7 @@ class CopyHistory(NamedTuple):
 
     @property
     def is_sound(self) -> Formula:
-        """Whether the copy is open or fenced."""
+        """Whether the copy is intact, which means that it is open or fenced."""
         return ascending(self.status, FENCED)
 
     def holds_unless_damaged(self, end: int) -> Formula:
@@ -118,17 +124,17 @@ class SegmentHistory(ABC):
 
     @property
     def is_opened(self) -> Formula:
-        """Whether a vnode lists the segment, or has listed it."""
+        """Whether a vnode has opened the segment, even if it has expired since."""
         return ascending(0, self.id.seq, self.range.opened - 1)
 
     @property
     def is_expired(self) -> Formula:
-        """Whether the segment was listed and is no more."""
+        """Whether the segment was opened and has since expired."""
         return ascending(0, self.id.seq, self.range.expired - 1)
 
     @property
     def is_covered(self) -> Formula:
-        """Whether a request covers the segment's removal."""
+        """Whether the segment may be removed, because somebody has asked for that."""
         return ascending(self.id.seq, self.range.covered - 1)
 
     def is_end(self, end: int) -> Formula:
@@ -154,7 +160,10 @@ class History(ABC):
     terms: Terms = CURRENT
 
     def is_given(self, _value: object, _owner: RangeId | RequestId | None = None) -> bool:
-        """Whether a segment, a topic, a range's log or a batch's part is known to be true."""
+        """Whether the proof already assumes that a value is true, so that it needs no formula.
+
+        The value is a segment, a topic, a range's log or a batch's part. A run assumes nothing.
+        """
         return False
 
     @abstractmethod
@@ -175,7 +184,7 @@ class History(ABC):
 
     @abstractmethod
     def some_segments(self, range_id: RangeId) -> Iterator[SegmentHistory]:
-        """Yield the segments of a range among which one with a certain property is looked for."""
+        """Yield the candidates for a claim of the form "some segment of this range has ..."."""
 
     @abstractmethod
     def is_watched(self, request: RequestId) -> Formula:
@@ -191,14 +200,14 @@ class History(ABC):
 
     @abstractmethod
     def some_parts(self, batch: RequestId) -> Iterable[RequestId]:
-        """Return the ids among which a part of a batch is looked for.
+        """Return the candidates for a claim of the form "some part of this batch is ...".
 
-        The id `client#n` stands for those records of a request whose keys the range n owns.
+        A part has the id `client#n`, and has the records of the batch whose keys the range n owns.
         """
 
     @abstractmethod
     def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> Formula:
-        """Whether the records of one id are those that another has at some places."""
+        """Whether the records of `part` are those at the indices `places` of `batch`."""
 
     @abstractmethod
     def is_coordinator(self, node: Address) -> Formula:
@@ -259,7 +268,10 @@ def limits_of(settings: Settings, topic: Topic) -> RetentionPolicy:
 
 
 def needs_policy(terms: Terms, view: Topic, range_id: RangeId) -> bool:
-    """Whether a range's segments that are due may go only while the topic has the view's limits."""
+    """Whether a range's segments may expire only while its topic still has the view's limits.
+
+    That is so unless the topic is deleted, or the protocol is of an earlier revision.
+    """
     return terms.expires_by_policy_of_the_moment and range_id in view.metadata.ranges
 
 

@@ -1,6 +1,12 @@
 """The goals that the lines of a scope imply: what they ask for has to happen in some run.
 
-A scope with a recorded size needs none, because that shows when a part of it stops happening.
+A scope can pass for the wrong reason. For example, if its only produce is always refused, no record
+is ever written, and every invariant holds. So each line of a scope yields a *goal*, which is a
+state that the search has to reach, such as "p1.1 succeeds". Where a line is already known to have
+no effect, its goal can never be reached, so that the report names that line.
+
+A scope with a recorded number of states needs none of this, because the number changes when a part
+of the scope stops happening.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,7 +31,11 @@ from malachi_model.spec.replies import Refusal
 
 
 def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
-    """Yield a goal for each line of `first` that has not done what it says."""
+    """Yield a goal for each setup line (in `bounds.first`) that has not done what it says.
+
+    `first` is the run of those lines. A line has failed if it calls a message late or lost that was
+    never sent, or if its request was refused and no goal of the scope expects that.
+    """
     reader = Reader(layout_of(bounds))
     lines = zip(bounds.first, _sent_after_each_line(first), strict=True)
     for number, (line, sent) in enumerate(lines, 1):
@@ -41,7 +51,7 @@ def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
 
 
 def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]:
-    """Yield the goal that a request succeeds, for each of which no goal expects something else."""
+    """Yield the goal "this request succeeds", unless a goal of the scope expects otherwise."""
     for line, ask in zip(bounds.requests, requests, strict=True):
         verbs = _verbs_in_goals(ask.request, bounds)
         # Every request waits for a while, so such a goal does not expect a refusal.
@@ -73,6 +83,7 @@ def goals_of_liveness(bounds: Bounds, asks: Sequence[Ask]) -> Iterator[Goal]:
 
 
 def _sent_after_each_line(first: Player) -> list[list[MessageId]]:
+    """Return, for each setup line, the messages that were sent because of its action."""
     sent: list[list[MessageId]] = []
     for played in first.played:
         if not isinstance(played.action, Deliver | Drop):
@@ -97,14 +108,17 @@ def _is_refused_in_order(ask: Ask, bounds: Bounds, requests: Sequence[Ask]) -> b
 
 
 def _success_of(request: RequestId, line: str) -> Goal:
+    """Return the goal that a request succeeds. `line` is the line that makes the request."""
     name = f"{request_name(request)} succeeds ({line}), as no goal says what else it gets"
     return Goal(name, (CALLS,), partial(_has_succeeded, request))
 
 
 def _has_succeeded(request: RequestId, calls: Calls) -> bool:
+    """Whether a request has a reply that refuses no part of it."""
     result = calls[request].result if request in calls else None
     if isinstance(result, Health):
-        return result.is_healed  # it is the yes that can do harm, so a run to one has to be judged
+        # Only a healthy result can mislead an operator, so the search has to reach one.
+        return result.is_healed
     if isinstance(result, Parts):
         return not any(isinstance(part.result, Refusal) for part in result.parts)
     return not isinstance(result, Refusal | None)
@@ -115,4 +129,5 @@ def _has_happened(index: int, past: frozenset[int]) -> bool:
 
 
 def _never(_calls: Calls) -> bool:
+    """Return False, as the condition of a goal that is known to be unreachable."""
     return False

@@ -162,7 +162,7 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
 
 
 def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
-    """Whether a move breaks the policy that its topic has."""
+    """Whether a move takes away a failure domain that the topic's policy requires."""
     history = truth.history(segment.id.range_id.topic)
     # An earlier revision may follow any policy that its coordinator can have seen.
     for listing in history[-2:] if truth.terms.moves_by_policy_of_the_moment else history:
@@ -218,7 +218,11 @@ def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | Non
 
 
 def _with_last_clocks(truth: Truth, name: TopicName) -> Iterator[tuple[Topic, int]]:
-    """Yield each earlier version of a topic, with the time when the next one replaced it."""
+    """Yield each earlier version of a topic, with the latest time at which its limits applied.
+
+    That is the time when the next version replaced it. In a search, and in the earlier revisions of
+    the protocol, it is the current time.
+    """
     for listing, following in pairwise(truth.history(name)):
         clock = following.latest_clock
         if clock is None or not truth.terms.expires_by_policy_of_the_moment:
@@ -339,7 +343,7 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
 
 
 def is_applied(listing: Listing, request: RequestId) -> bool:
-    """Whether a listing is the result of this request's command or commit."""
+    """Whether this version of the metadata was made by this request's command or commit."""
     return isinstance(listing.cause, Operate | Forward) and listing.cause.request == request
 
 

@@ -1,8 +1,13 @@
-"""What faults have destroyed in a run, and whether each loss was within the promise.
+"""What faults have destroyed in a run, and whether the protocol still has to survive it.
 
-A loss is weighed once, when it happens. If the protocol later lists a disk that is gone, or gives a
-copy up by itself, that is its own doing and excuses nothing. A loss that a yes of health has
-permitted excuses nothing either, whatever it destroys.
+No protocol survives the loss of most copies of a segment. For example, a segment on b1, b2 and b3
+may lose b1. If it also loses b2 before b1's copy is rebuilt, the segment is *forfeited*, which
+means that its records and its liveness are no longer guaranteed.
+
+Each loss is assessed once, when it happens. If the protocol later puts a lost disk into a replica
+set, or deletes a copy by itself, that is its own doing and excuses nothing. After a health check
+has reported a healthy result, the next loss of one disk forfeits nothing, whatever it destroys,
+because the operator was told that this loss is safe.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -18,7 +23,7 @@ from malachi_model.spec.vocabulary import Broker, SegmentId, VnodeId
 
 
 class Proposed(NamedTuple):
-    """One proposal of a head. If it is dropped, the next one has the same segment id."""
+    """A segment that a vnode has proposed to open. If it is dropped, the next has the same id."""
 
     vnode: VnodeId
     number: int
@@ -37,29 +42,35 @@ class Losses:
         self.truth = truth
         self.majority = truth.settings.replicas // 2 + 1
         self.disks: set[Disk] = set()
-        """The disks that were replaced by blank ones, and those of dead brokers."""
+        """The disks that were replaced by empty ones, and those of dead brokers."""
         self.damaged: set[tuple[Disk, SegmentId]] = set()
         self.whole_copies: dict[SegmentId, dict[Disk, int]] = {}
-        """The whole copies that faults have destroyed, each with its segment's moves by then."""
+        """The complete copies that faults have destroyed, each with its segment's `moves` then."""
         self.count = 0
         """How many losses there were, without those of drained brokers."""
         self._forfeited: set[Stake] = set()
         self._opened: set[Proposed] = set()
         self._drained: set[Broker] = set()
+        """The brokers that were retired before a healthy result, and so may be switched off."""
         self._count_at_yes = -1
+        """What `count` was when the latest health check with a healthy result was requested."""
 
     @property
     def forfeited(self) -> set[SegmentId]:
-        """The segments that a fault has left without a majority. Nothing is promised for them."""
+        """The segments that a fault has left without a majority. Nothing is guaranteed for them."""
         return self.segments_among(self._forfeited)
 
     @property
     def is_permitted(self) -> bool:
-        """Whether health has said yes, and nothing has been lost since it was asked."""
+        """Whether a healthy result permits the loss of one more disk.
+
+        It does if nothing was lost since that health check was requested, and if a segment has more
+        replicas than a majority needs.
+        """
         return self._count_at_yes == self.count and self.truth.settings.replicas > self.majority
 
     def note_fault(self, played: Played) -> None:
-        """Weigh a step if it is a loss. The truth must still have the store from before it."""
+        """Record a step if it destroys a disk or a copy. Call this before the truth is updated."""
         if not isinstance(played.before, Store):
             return
         disk = played.before.disk
@@ -76,13 +87,14 @@ class Losses:
                 pass
 
     def _note_loss(self, disk: Disk, segments: Iterable[Segment]) -> None:
+        """Count one loss on a disk, and record which complete copies of `segments` it destroys."""
         self.count += disk.broker not in self._drained
         for segment in segments:
             if self.truth.is_whole(disk, segment):
                 self.whole_copies.setdefault(segment.id, {})[disk] = segment.moves
 
     def note_opening(self, before: Vnode, head: Segment) -> None:
-        """Note which of a vnode's proposals has become a head."""
+        """Record which of a vnode's proposals has become the new active segment `head`."""
         for proposed in _proposals_of(before):
             if (proposed.head.id, proposed.head.replicas) == (head.id, head.replicas):
                 self._opened.add(proposed)
@@ -92,7 +104,7 @@ class Losses:
         self.count += self.is_lost(disk)
 
     def note_yes(self, count: int, retired: Iterable[Broker]) -> None:
-        """Note a yes of health, with the `count` and the retired brokers at its request."""
+        """Record a healthy result, with `self.count` and the retired brokers as of its request."""
         self._count_at_yes = max(self._count_at_yes, count)
         self._drained.update(retired)
 
@@ -102,7 +114,7 @@ class Losses:
         return store is None or store.disk != disk or disk in self.disks
 
     def allows(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
-        """Whether the promise covers it if a broker loses its disk, or its copy of a segment."""
+        """Whether a broker can lose its disk, or its copy of one segment, and forfeit nothing."""
         in_need = self.forfeited_without({broker})
         return not in_need if segment_id is None else segment_id not in in_need
 
@@ -111,7 +123,7 @@ class Losses:
         return self._in_need_of({self.truth.stores[each].disk for each in brokers} - self.disks)
 
     def segments_among(self, stakes: Iterable[Stake]) -> set[SegmentId]:
-        """Return the segments, and the heads of those proposals that have opened by now."""
+        """Return the ids of the segments among `stakes`. A proposal counts once it has opened."""
         return {
             stake.head.id if isinstance(stake, Proposed) else stake
             for stake in stakes
@@ -119,6 +131,7 @@ class Losses:
         }
 
     def _in_need_of(self, disks: set[Disk]) -> set[Stake]:
+        """Return the segments and proposals that losing these disks now would forfeit."""
         disks = {disk for disk in disks if disk.broker not in self._drained}
         if not disks or (self.is_permitted and len(disks) == 1):
             return set()
@@ -129,22 +142,24 @@ class Losses:
         return stakes
 
     def _needs(self, segment: Segment, disks: set[Disk]) -> bool:
+        """Whether a segment needs these disks for its majority, or for its last complete copy."""
         left = self.intact(segment) - disks
         if len(left) >= self.majority:
             return False
         if not disks.isdisjoint(segment.replicas):
             return True
-        # Faults have taken the listed copies, so one that a move has left behind is the source.
+        # The disks are not in the replica set, but faults have hit the copies that are. A stale
+        # copy that a move has left behind may then be the only one that healing can read.
         holders = self.holders(segment)
         return holders.isdisjoint(left) and not holders.isdisjoint(disks)
 
     def holders(self, segment: Segment) -> set[Disk]:
-        """Return the disks that have a whole copy of a sealed segment, listed or not."""
+        """Return the disks with a complete copy of a sealed segment, in its replica set or not."""
         disks = {store.disk for store in self.truth.stores.values()} - self.disks
         return {disk for disk in disks if self.truth.is_whole(disk, segment)}
 
     def intact(self, segment: Segment, down: Collection[Broker] = ()) -> set[Disk]:
-        """Return the listed disks that are not down, and whose copies no fault has destroyed."""
+        """Return the replicas of a segment that are not `down`, and have an intact copy."""
         return {
             disk
             for disk in segment.replicas

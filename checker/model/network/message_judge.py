@@ -1,4 +1,10 @@
-"""Checks in a run that each message keeps the guarantee on which the proof relies."""
+"""Checks in a run that each message keeps the guarantee on which the proof relies.
+
+The guarantees (`guarantees.py`) are statements about the past, such as "b2 once confirmed the
+records below 5". `RunHistory` records that past while a run goes on, so that the same functions
+which the proof gives to a solver can be evaluated on real values. A false guarantee harms no client
+by itself, but it shows that the proof does not fit the roles.
+"""
 
 from collections.abc import Iterator
 
@@ -50,7 +56,7 @@ def each_message_keeps_its_guarantee(history: History, sent: Envelope) -> str | 
 
 
 class RunHistory(History):
-    """The history of a run: the truth, and what the disks and listings no longer show."""
+    """The history of a run: the `Truth`, plus what the disks and the metadata no longer show."""
 
     def __init__(self, network: Network, truth: Truth) -> None:
         self.network, self.truth, self.settings = network, truth, truth.settings
@@ -58,11 +64,14 @@ class RunHistory(History):
         self.copies: dict[tuple[SegmentId, Disk], Copy] = {}
         """The last state of each copy, also of a lost or forgotten one."""
         self.confirmed: dict[tuple[SegmentId, Disk], int] = {}
+        """Where each copy ended when it was last open."""
         self.opened: dict[SegmentId, Segment] = {}
         self.latest: dict[SegmentId, Segment] = {}
-        """Each segment as it was listed first, and last."""
+        """Each segment as a vnode recorded it first, and last."""
         self.covered: dict[RangeId, int] = {}
+        """For each range, the number below which segments may expire, whatever the policy is."""
         self.exceeded: dict[tuple[RangeId, RetentionPolicy], int] = {}
+        """For a range and some limits, the number below which segments have exceeded them."""
 
     def observe(self, played: Played) -> None:
         """Take note of a step that the truth already has."""
@@ -81,6 +90,7 @@ class RunHistory(History):
             self._note_requests(before, self.network.clock_of(played.action.node))
 
     def _note_requests(self, coordinator: Coordinator, now: int) -> None:
+        """Record which segments a coordinator may ask to expire, given its views at this tick."""
         for view in coordinator.views.values():
             settings = self._settings_for(view)
             for range_id in view.logs:
@@ -133,6 +143,11 @@ class RunHistory(History):
         return bool(records) and records == self._batch_of(request)
 
     def _batch_of(self, request: RequestId) -> tuple[Record, ...]:
+        """Return the records that belong to a request, or none if the request is not a produce.
+
+        The id of a part, such as `p1#2`, has the client's name and then the numbers of ranges. It
+        stands for those records of the client's batch whose keys all these ranges own.
+        """
         call, seqs = self.truth.calls.get(request), list[str]()
         if call is None:
             client, *seqs = request.client.split(PART_MARK)
@@ -162,7 +177,7 @@ class RunHistory(History):
         }
 
     def is_part(self, part: RequestId, batch: RequestId, places: tuple[int, ...]) -> bool:
-        """Whether the records of one id are those that another has at some places."""
+        """Whether the records of `part` are those at the indices `places` of `batch`."""
         whole = dict(enumerate(self._batch_of(batch)))
         return self._batch_of(part) == tuple(map(whole.get, places))
 
@@ -193,6 +208,7 @@ class _RunSegment(SegmentHistory):
         self.written = self._span.end
 
     def copy(self, disk: Disk) -> CopyHistory:
+        """Return what a disk has of the segment. Without a copy, it has an empty, open one."""
         copy = self._history.copies.get((self.id, disk))
         if copy is None:
             return CopyHistory(OPEN, self.start, self.start, 0)
@@ -200,21 +216,26 @@ class _RunSegment(SegmentHistory):
         return CopyHistory(STATUSES.index(copy.status), copy.span.end, confirmed, copy.move)
 
     def bytes_below(self, end: int) -> int:
+        """Return how many bytes the written records below an offset take."""
         return sum(map(encoded_size, self._span.records[: max(0, end - self.start)]))
 
     def splits_no_batch(self, end: int) -> bool:
+        """Whether the records just below and at an offset belong to different requests."""
         requests, place = self._span.requests, end - self.start
         return not 0 < place < len(requests) or requests[place - 1] != requests[place]
 
     def place_of(self, request: RequestId) -> tuple[bool, int]:
+        """Return whether a request's batch was written, and if so at which offset."""
         offset = self._span.offset_of(request)
         return offset is not None, offset or 0
 
     def contains(self, span: Span) -> bool:
+        """Whether each record of a span is the one that was written at its offset."""
         is_empty = not span.records and not span.requests
         return is_empty or span == self._span.between(max(self.start, span.start), span.end)
 
     def contains_record(self, record: Record) -> bool:
+        """Whether a record is the one that was written at the record's offset."""
         if record.offset is None or not self.start <= record.offset < self.written:
             return False
         written = self._span.records[record.offset - self.start]

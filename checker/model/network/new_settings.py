@@ -1,4 +1,9 @@
-"""Draws, from its type, each setting that a change of the design has added."""
+"""Gives random values to the settings that a change of the design has added.
+
+The random runs know what today's settings mean, and draw them with care. A setting that somebody
+adds to `Settings` should be varied too, without an edit of the checker, so its values are derived
+from its type. For example, a new `max_resends: int = 10` is 1, 2 or 3 in most runs.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -32,7 +37,7 @@ def with_new_settings_drawn(dice: "Random", settings: Settings) -> Settings:
     """Draw each new setting. It keeps its default if `Settings` raises ValueError for the value."""
     for name, default in new_settings(settings).items():
         values = _values_of(get_type_hints(type(settings))[name], default)
-        if values and dice.randrange(3):
+        if values and dice.randrange(3):  # One run in three keeps the default.
             with suppress(ValueError):
                 settings = replace(settings, **{name: dice.choice(values)})
     return settings
@@ -50,7 +55,7 @@ def _values_of(kind: Any, default: object) -> Sequence[Any]:  # noqa: ANN401 - a
         return list(kind)
     if kind is int:
         # A large default is a size or a time: 100 are two records, or ten rounds.
-        is_large = isinstance(default, int) and default > 100  # noqa: PLR2004
+        is_large = isinstance(default, int) and default > 100  # noqa: PLR2004 - see above
         return (1, 2, 3, 50, 100) if is_large else (1, 2, 3)
     plain: dict[type, Sequence[Any]] = {bool: (False, True), NoneType: (None,)}
     return plain.get(kind, ())

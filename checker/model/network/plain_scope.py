@@ -1,4 +1,17 @@
-"""A scope of the target whose lines are read, and its plain model: one without any reduction."""
+"""Turns the description of a scope of the target into a model for the exhaustive search.
+
+A scope (`Bounds`) has setup lines in `first`, and lists of requests, ticks and faults. The setup
+lines are run once, in order, and their last state is the initial state of the search. From there,
+the search tries the requests, ticks, faults and message deliveries in every order.
+
+The model has one variable for each node and each link, and a few that count which ticks and faults
+have happened. For example, with the ticks `c1 ticks` and `c1 ticks and suspects b1`, the variable
+`c1.ticks` goes from 0 to 2. A variable that offers events to a node in this way is a `Source`, and
+`links` makes the steps from it.
+
+The model is *plain* in that it uses no reduction. A lossy-network scope (`Bounds.is_uncut`) has too
+many states for that, so the package `uncut` searches the same model with the covering search.
+"""
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
@@ -62,7 +75,7 @@ from malachi_model.spec.vocabulary import Broker
 
 
 class TargetScope:
-    """A scope whose lines are read, and whose first run is played."""
+    """A scope whose lines have been parsed, and whose setup lines have been run."""
 
     def __init__(self, bounds: Bounds, roles: Roles, invariants: Invariants) -> None:
         self.bounds = bounds
@@ -83,7 +96,7 @@ class TargetScope:
             (*first, *self.faults),
         )
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
-        """All requests, with those of the first run."""
+        """All requests, with those of the setup."""
         self.wiring = Wiring(
             roles, self.judges, first, peers, lost, bounds, is_fair=bounds.must_succeed
         )
@@ -103,6 +116,11 @@ class TargetScope:
         return self.first.truth.suspected
 
     def _check_uncut_lines(self) -> None:
+        """Raise LineError if the setup exceeds a bound, or if a line cannot be searched.
+
+        A fault or a goal cannot be about the state of a coordinator that may tick and restart at
+        any time.
+        """
         for node in self.nodes.values():
             if bound := passed_bound(self.bounds, node):
                 raise LineError(bound, "is too low for what `first` has done: raise it")
@@ -113,11 +131,12 @@ class TargetScope:
                 raise LineError(line, reason)
 
     def free_ticks(self, coordinator: Address) -> list[Fire]:
-        """Return the ticks of a free coordinator: it suspects no broker, or any one."""
+        """Return the ticks of a coordinator that may tick at any time: with no suspect, or one."""
         suspicions = [frozenset({broker}) for broker in self.layout.brokers]
         return [Fire(coordinator, each) for each in (frozenset(), *suspicions)]
 
     def _read(self, lines: Sequence[str], kind: Any, word: str) -> list[Any]:  # noqa: ANN401 - a class, or a union
+        """Parse lines that must all be actions of one `kind`, which an error calls `word`."""
         actions = [self.reader.action(line) for line in lines]
         for line, action in zip(lines, actions, strict=True):
             if isinstance(action, Elapse):
@@ -127,7 +146,7 @@ class TargetScope:
         return actions
 
     def model(self, name: str) -> Model:
-        """Return the model to search."""
+        """Return the model to search. If the setup violates an invariant, it has only that run."""
         if self.first.breaches:
             labels = [wording.step_text(each) for each in self.first.played]
             return model_of_run(name, Run(self.first, self.wiring.first), labels)
@@ -164,7 +183,11 @@ class TargetScope:
         yield from implied_goals.goals_of_liveness(self.bounds, self.asks)
 
     def with_needed_losses(self, model: Model) -> Model:
-        """Return the model with the goal that some run loses a message, for each of `lost`."""
+        """Return the model with a further goal for each pattern of messages in the scope's `lost`.
+
+        The goal is that some node really sends such a message, because otherwise the pattern has no
+        effect. A pattern that matches a message left in flight by the setup needs no goal.
+        """
         in_flight = self.first.network.in_flight
         patterns = [
             pattern
@@ -192,6 +215,7 @@ class TargetScope:
         )
 
     def _initial(self) -> dict[str, Hashable]:
+        """Return the value of each variable of the model, in the state that the setup has left."""
         network, wiring = self.first.network, self.wiring
         links: dict[str, Link] = {
             link_name(sender, to): frozenset()
@@ -211,7 +235,7 @@ class TargetScope:
         return initial
 
     def _client_links(self) -> list[tuple[Address, Address]]:
-        """Return the links on which the first run has left a client's request."""
+        """Return the links on which the setup has left a client's request in flight."""
         in_flight = self.first.network.in_flight
         return sorted({each[:2] for each in in_flight if each.kind == Request.__name__})
 
@@ -245,9 +269,11 @@ class TargetScope:
             if index not in past and _victim(fault) == node:
                 happened = past | {index}
                 actions = [*self.wiring.first, *(self.faults[each] for each in happened)]
+                # A new disk gets the number of disks lost so far as its id, as in a single run.
                 yield Offer(fault, happened, sum(isinstance(each, LoseDisk) for each in actions))
 
     def _service(self) -> tuple[ProgressGoal, ...]:
+        """Return the liveness property that all requests succeed, if the scope demands that."""
         if not self.bounds.must_succeed:
             return ()
         title = title_of(every_valid_request_succeeds)
@@ -280,6 +306,7 @@ def _peers(
 
 
 def _ticks_name(node: Address) -> str:
+    """Return the name of the variable that counts a node's ticks."""
     return f"{node}.ticks"
 
 
@@ -288,7 +315,7 @@ def _victim(fault: Fault) -> Address:
 
 
 def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterator[Offer]:
-    """Offer a client's next request, once it has the answer to the one before."""
+    """Offer a client's next request, if it goes to `frontend` and all before it have replies."""
     for ask in own:
         if ask.request not in calls:
             yield from [Offer(ask, calls)] if ask.frontend == frontend else []
@@ -298,10 +325,12 @@ def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterat
 
 
 def _next_tick(own: Sequence[Fire], count: int) -> Iterator[Offer]:
+    """Offer the next of a node's ticks, if there is one after the `count` that have happened."""
     return (Offer(tick, count + 1) for tick in own[count : count + 1])
 
 
 def _any_of(happenings: Sequence[Fire | Restart], count: int) -> Iterator[Offer]:
+    """Offer each of these events, and leave the counter unchanged so that they never run out."""
     return (Offer(each, count) for each in happenings)
 
 

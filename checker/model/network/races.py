@@ -1,4 +1,10 @@
-"""Recognises the rare races in a run, so that a report can say how often each was reached."""
+"""Recognises the rare races in a run, so that a report can say how often each was reached.
+
+Random runs that violate nothing prove little if they never reach the hard cases. So `RACES` names
+those cases, as coverage points. For example, a run has reached `late-record` if a `Replicate` with
+new records arrives at a follower that is already fenced. A race is no violation, because the
+protocol has to cope with each of them.
+"""
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
@@ -76,11 +82,11 @@ class Races:
         self.truth = truth
         self.reached: set[str] = set()
         self._lost: set[Disk] = set()
-        """The disks that a segment listed when they were lost."""
+        """The disks that were in a segment's replica set when they were lost."""
         self._calls_at_last_loss = 0
 
     def is_health_confirmed(self) -> bool:
-        """Whether a check of health that was asked for after the last loss has said yes."""
+        """Whether a health check that was requested after the last loss has reported healthy."""
         later = islice(self.truth.calls.values(), self._calls_at_last_loss, None)
         return any(isinstance(call.result, Health) and call.result.is_healed for call in later)
 
@@ -107,6 +113,7 @@ class Races:
                 self.reached.add("stale-ring")
 
     def _do_failovers_overlap(self) -> bool:
+        """Whether two coordinators are fencing the same segment, which is still active."""
         nodes = [self.network.nodes[name] for name in self.network.layout.coordinators]
         closed = [key for node in nodes if isinstance(node, Coordinator) for key in node.closings]
         return any(
@@ -117,6 +124,7 @@ class Races:
         )
 
     def _of_loss(self, played: Played) -> Iterator[str]:
+        """Yield the races that show in the loss of a disk or a copy, and remember a lost disk."""
         assert isinstance(played.before, Store)
         segments = list(self.truth.listed())
         listed = {disk for segment in segments for disk in segment.replicas}
@@ -141,6 +149,7 @@ def races_at(truth: Truth, node: Node, message: Message) -> Iterator[str]:
 
 
 def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:
+    """Yield the races that show when a message reaches a store in this state."""
     match message:
         case Append():
             yield from _of_batch(store, message)
@@ -164,6 +173,7 @@ def _at_store(truth: Truth, store: Store, message: Message) -> Iterator[str]:
 
 
 def _of_batch(store: Store, append: Append) -> Iterator[str]:
+    """Yield the races that show when an `Append` reaches a store in this state."""
     request, segment_id = append.request, append.segment.id
     copy = store.copies.get(segment_id)
     if copy is None:
@@ -178,9 +188,10 @@ def _of_batch(store: Store, append: Append) -> Iterator[str]:
 
 
 def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - one case for each race
+    """Yield the races that show when a message reaches a vnode in this state."""
     match message:
         case Handover():
-            if vnode.ring:
+            if vnode.ring:  # A vnode has a ring only once it has joined.
                 yield "repeated-handover"
             elif vnode.early:
                 yield "early-request"
@@ -198,6 +209,7 @@ def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - 
             yield "late-members"
         case Operate(request, command, version) if topic := _topic(vnode, topic_of(command)):
             decided = vnode.entries[topic.name].decided.get(request.client)
+            # A duplicate of a command that the vnode has already decided does not count.
             if topic.version > version and (decided is None or decided[0] < request.number):
                 yield "late-command"
         case _:

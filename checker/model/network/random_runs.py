@@ -1,4 +1,15 @@
-"""Plays the run of a seed, or a script of actions again, and shrinks a run that fails."""
+"""Plays the random run of a seed, replays a script of actions, and shrinks a run that fails.
+
+This is deterministic simulation testing. A seed decides the cluster, the *mix* (the rates of
+requests and faults), and every action, so the same seed always gives the same run. A run has a
+phase with faults, in which safety is checked, and then a phase without new faults (`Serve`), in
+which liveness is checked too. The list of its actions is its *script*.
+
+A failing run is shrunk by delta debugging: stretches of the script are removed for as long as the
+rest still violates the same invariant. Removing a step changes the later messages, so a shorter
+script is played *loosely*. For example, if the second `Append` of f1 has become its first, the
+delivery takes that one, and if the message is no longer sent, the delivery is left out.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -31,7 +42,7 @@ MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
 
 SHARE_OF_FINE_RUNS = 0.35
-"""These are drawn one message at a time, and the others in episodes."""
+"""The share of runs that are drawn one message at a time. The others are drawn by `Episodes`."""
 
 Line = tuple[Action | Serve, Message | None]
 """A line of a script, with the message that it delivered or lost in the original run."""
@@ -44,7 +55,7 @@ class Run:
     player: Player
     script: tuple[Action | Serve, ...]
     was_due: bool = False
-    """Whether service was due in its last phase, and so was judged."""
+    """Whether liveness was required in its last phase, and so was checked."""
 
     @property
     def broken(self) -> frozenset[str]:
@@ -61,7 +72,7 @@ class Run:
 
 
 def play_seed(seed: int, roles: Roles = Roles(), revision: int = LATEST) -> Run:
-    """Draw and play the run of a seed, up to its first breach."""
+    """Draw and play the run of a seed, up to its first violation."""
     dice, layout, mix = draw_run(seed, revision)
     player = Player(layout, roles)
     drawer = drawer_of(dice, player, mix)
@@ -87,7 +98,7 @@ def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | Episodes:
 def serve_after(
     layout: Layout, actions: Sequence[Action], roles: Roles = Roles(), seed: int = 0
 ) -> Run:
-    """Play some actions, end the faults, and demand service if it is due."""
+    """Play some actions, end the faults, and check liveness if enough of the cluster is left."""
     names = tuple(topic.name for topic in layout.topics) or NAMES[:1]
     return play_script(layout, [*actions, Serve(seed, names, demands_causes=False)], roles)
 
@@ -96,7 +107,7 @@ def with_messages_judged(run: Run) -> Run:
     """Return a run up to the first message that breaks its guarantee, or else as it is.
 
     Such a message is no harm: it shows that the proof does not fit these roles. A run that has
-    broken a promise stays as it is.
+    already violated an invariant stays as it is.
     """
     if run.broken:
         return run
@@ -109,7 +120,7 @@ def with_messages_judged(run: Run) -> Run:
 
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
-    """Play a script up to its first breach. Raises ValueError at an action that cannot happen."""
+    """Play a script up to its first violation. Raises ValueError at an impossible action."""
     return play_script_on(Player(layout, roles), script)
 
 
@@ -134,10 +145,10 @@ def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
 
 
 def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
-    """Return a shorter run that breaks one of the same invariants, or one of those in `keeping`.
+    """Return a shorter run that violates one of the same invariants, or one of those in `keeping`.
 
-    It removes ever smaller stretches of the script. A breach of service needs its phases whole,
-    since a phase without some of its deliveries would fail for that reason alone.
+    It removes ever smaller stretches of the script. For a violation of liveness, a phase without
+    faults stays one line, since the phase would fail for any missing delivery alone.
     """
     service = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
     lines: list[Line] = [(each.action, each.message) for each in failed.player.played]
@@ -159,7 +170,10 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
 
 
 def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Line]]:
-    """Play those lines that can still happen, and return the run with them."""
+    """Play those lines that can still happen, in a fresh copy of the cluster of `original`.
+
+    Return the run, and the lines that it has played.
+    """
     network, judges_messages = original.network, original.judge.history is not None
     player = Player(network.layout, network.roles, judges_messages=judges_messages)
     kept: list[Line] = []
@@ -189,7 +203,11 @@ def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> Non
 def _most_like(
     among: Mapping[MessageId, Message], wanted: MessageId, message: Message | None
 ) -> MessageId | None:
-    """Find the message that takes the place of one in the original run."""
+    """Find the message in `among` that takes the place of `message`, whose id was `wanted`.
+
+    It has the same kind, the same request and, if possible, the same link. An equal message is
+    preferred, and otherwise the latest one is taken.
+    """
     request = getattr(message, "request", None)
     alike = [
         each
@@ -209,5 +227,6 @@ def _most_like(
 
 
 def _segment_in(message: Message | None) -> object:
+    """Return the id of the segment that a message is about, or None."""
     segment = getattr(message, "segment", None)
     return getattr(message, "segment_id", None) if segment is None else segment.id

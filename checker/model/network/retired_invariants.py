@@ -1,7 +1,8 @@
-"""The names of invariants that earlier releases judged, with the clauses that each restated.
+"""The names of invariants that earlier releases checked, with the rules that each restated.
 
-Saved cases and reports have these names. No run is judged by them: the recorded rules say whether
-a step has changed, and the promises say whether that does harm.
+Saved cases and reports have these names, so they must still be recognised. No run is checked
+against them: the recorded rules say whether a step has changed, and today's invariants say whether
+that does harm.
 """
 
 from collections.abc import Mapping

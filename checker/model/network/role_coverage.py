@@ -85,12 +85,14 @@ def coverage_of(reached: Collection[str]) -> RoleCoverage:
 
 
 def _modules() -> Iterator[ModuleType]:
+    """Yield the imported modules of `reference/target`."""
     prefix = f"{target.__name__}."
     return (sys.modules[name] for name in sorted(sys.modules) if name.startswith(prefix))
 
 
 @cache
 def _probed(module: ModuleType) -> tuple[ProbedFile, list[Probe]]:
+    """Return a module's source with a probe at each branch outcome, and those probes."""
     path, probes = str(module.__file__), list[Probe]()
 
     def label(function: str, node: ast.FunctionDef) -> Labels:

@@ -1,4 +1,10 @@
-"""Blames the role, and not the checker, for a step function that raises or returns nonsense."""
+"""Blames the role, and not the checker, for a step function that raises or returns nonsense.
+
+Users edit the roles, and a mistake there often fails much later, inside the checker. For example, a
+store that sends None as a message fails only when that message is delivered. To check every result
+would slow all runs down. So a run that has raised an error is played a second time with checked
+roles, which finds the first wrong result.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -23,7 +29,7 @@ LONGEST_VALUE = 160
 
 @contextmanager
 def playing(player: Player, who: str) -> Iterator[None]:
-    """Let a block play until the first breach. Any error becomes a ModelError with the run.
+    """Let a block play until the first violation. Any error becomes a ModelError with the run.
 
     `who` names the run, as in `the random run of seed 3`.
     """
@@ -68,6 +74,8 @@ def checked(roles: Roles) -> Roles:
 
 
 def _checked(role: str, step: StepFunction) -> StepFunction:
+    """Wrap the step function of a role, so that a malformed result raises RuleError at once."""
+
     def checked_step(node: Node, event: Event) -> tuple[Any, Sends]:
         result = step(node, event)
         flaw = _flaw_in(result, node)

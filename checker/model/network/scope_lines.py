@@ -1,4 +1,10 @@
-"""Reads the lines of a scope as actions, and plays those that build its initial state."""
+"""Parses the lines of a scope into actions, and plays those that build its initial state.
+
+A scope is written in a small language, with one action in a line, such as `p1 asks f1 to produce a`
+or `b1 loses its disk`. The setup lines, in the scope's list `first`, may also say what happens to
+their messages. For example, `p1 asks f1 to produce a; late: * -> b3` stores the record on a
+majority, and leaves the messages to b3 in flight when the search begins.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -93,6 +99,7 @@ def layout_of(bounds: Bounds) -> Layout:
     """Return the nodes and the settings of a scope's cluster."""
     size = 1 << RING_BITS
     at_topic = position_of(TOPIC.encode(), size)
+    # v2 sits exactly at the topic's position on the ring, so it takes the topic over if it joins.
     tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
     most_bytes, most_ms = bounds.retention_max_bytes, bounds.retention_max_age_ms
     retention = RetentionPolicy(
@@ -139,7 +146,7 @@ class Pattern(NamedTuple):
 
     @property
     def bound(self) -> str:
-        """The name of the bound that this pattern is, if a scope's `lost` has it."""
+        """The name under which reports show this pattern, as a limit of the scope's search."""
         return f"lost {self}"
 
     def matches(self, sender: Address, to: Address, kind: str) -> bool:
@@ -218,6 +225,7 @@ class Reader:
 def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
     line: str, words: list[str], request: RequestId, brokers: Sequence[Broker]
 ) -> Operation:
+    """Parse the `words` after `asks f1 to` in a line. Raises LineError if they are no operation."""
     match words:
         case ["produce", *keys] if keys:
             value = request_name(request).encode()
@@ -274,7 +282,11 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
 
 
 def _own_name(line: str, word: str, what: str) -> str:
-    """Return a word that may be any name. Raises LineError if it reads like a part of a line."""
+    """Return the name that a line gives to a key or a policy, which an error calls `what`.
+
+    Raises LineError if it is a keyword. For example, `produce a twice` must not be read as a batch
+    with the keys `a` and `twice`.
+    """
     if WORDS_OF_LINES.fullmatch(word):
         raise LineError(
             line, f"has `{word}`, where the name of {what} belongs: write one such as `a` or `b`"
@@ -310,13 +322,14 @@ def _numbers(line: str, word: str, example: str) -> list[int]:
 _CACHE_IGNORES = ("blaming_rules",)  # it only describes an error, which is never cached
 
 MOST_FIRST_STEPS = 10_000
+"""After so many steps of the setup, the nodes are taken to be in an endless exchange."""
 
 
 def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
-    """Play the lines that build a scope's initial state, up to their first breach.
+    """Play the lines that build a scope's initial state, up to their first violation.
 
     A line may end in `; late: PATTERN, ...` and `; lost: PATTERN, ...`. The late messages are still
-    in flight when the search begins.
+    in flight when the search begins. All others arrive in order, before the next line.
     """
     parsed = [first_line(line, reader) for line in lines]
     player = Player(reader.layout, roles)

@@ -1,4 +1,4 @@
-"""Builds the model of an exhaustive scope of the target."""
+"""Builds the model of a scope of the target, and chooses the search that suits the scope."""
 
 from dataclasses import replace
 from functools import partial
@@ -24,8 +24,9 @@ def build_model(
 ) -> Model:
     """Return the model of a scope. Raises LineError for a line that is wrong.
 
-    A user's own scope and an uncut one have no recorded size, and get the goals that their lines
-    imply. They always give up at `most_states`; for the others, see `Scope.default_limit`.
+    A user's own scope (`is_own`) and a lossy-network scope (`is_uncut`) have no recorded number of
+    states that would show if a part of them stopped happening. So they get the goals that their
+    lines imply. They always give up at `most_states`; for the others, see `Scope.default_limit`.
     """
     scope = TargetScope(bounds, roles, invariants)
     model = scope.model(name)

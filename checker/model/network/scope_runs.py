@@ -1,4 +1,12 @@
-"""Turns a counterexample of a target scope into a run of actions, and a failed run into a model."""
+"""Turns a counterexample of a target scope into a run of actions, and a failed run into a model.
+
+A search reports a `Trace`, which is a list of states of its model. Saved cases, the explorer and
+the stories need a `Run`, which is a list of actions on the simulated network. `run_of` finds the
+event behind each step of a trace, and replays those events after the scope's setup.
+
+In the other direction, `model_of_run` wraps a failed random run as a model with a single path, so
+that `check` can report it like the counterexample of any search.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -23,7 +31,7 @@ PLAYED = "steps played"
 THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
 """The remark of a counterexample that leads to a dead end."""
 IN_RUNS_ONLY = "This invariant is checked in a sample of the scope's runs, not in every state."
-"""The remark of a counterexample that only the judge of the random runs can see."""
+"""The remark of a counterexample that only the invariants of a single run can see."""
 
 
 class FailedRunRule:
@@ -38,7 +46,7 @@ class FailedRunRule:
         return [Outcome(label, (count + 1,)) for label in self.labels[count : count + 1]]
 
     def is_going_on(self, count: int) -> bool:
-        """Whether the run has not come to its breach yet."""
+        """Whether the run has not come to its violation yet, after `count` steps."""
         return count < len(self.labels)
 
 
@@ -53,7 +61,7 @@ def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
 
 
 def run_of(model: Model, trace: Trace) -> Run:
-    """Play a scope's first run and then a counterexample, under the judge of the random runs."""
+    """Replay a scope's setup and then a counterexample, as a run on the simulated network."""
     rule = model.steps[0].rule
     if isinstance(rule, FailedRunRule):
         return rule.run
@@ -62,14 +70,17 @@ def run_of(model: Model, trace: Trace) -> Run:
 
 
 def served(run: Run) -> Run:
-    """Play a run again, end its faults, and demand service. Healing needs a coordinator."""
+    """Play a run again, end its faults, and check liveness.
+
+    A cluster without a coordinator gets one, because healing needs it.
+    """
     network = run.player.network
     layout = replace(network.layout, coordinators=network.layout.coordinators or ("c1",))
     return serve_after(layout, [each.action for each in run.player.played], network.roles)
 
 
 def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
-    """Play a scope's first run and then these happenings, up to the first breach."""
+    """Play a scope's setup and then these events, up to the first violation."""
     left = list(happenings)
     player = Player(wiring.judges.layout, wiring.roles)
     with suppress(BreachError):
@@ -78,8 +89,10 @@ def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
         while left:
             happening = left.pop(0)
             if wiring.bounds.is_uncut and isinstance(happening, Arrival):
+                # In a lossy network, a message stays in flight if the run delivers it again later.
                 happening = happening._replace(is_repeated=happening in left)
             if isinstance(happening, Ask):
+                # In a search, a request is made and reaches its frontend in one step.
                 player.do(Deliver(player.do(happening).sent[0].id))
             else:
                 player.do(_action_for(happening, player))
@@ -87,12 +100,18 @@ def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
 
 
 def _wiring_of(model: Model) -> Wiring:
+    """Return the roles, the setup and the links of a scope, which all steps of its model share."""
     rule = model.steps[0].rule
     assert isinstance(rule, NodeRule)
     return rule.wiring
 
 
 def _happenings(model: Model, trace: Trace) -> Iterator[Happening]:
+    """Yield the event behind each step of a trace.
+
+    A trace has only labels and states. So each step's rule is applied again, and the position of
+    the trace's outcome among all outcomes tells which of the offered events was taken.
+    """
     steps, before = {step.name: step for step in model.steps}, trace.initial
     for move in trace.moves:
         step = steps[move.step]
@@ -104,6 +123,7 @@ def _happenings(model: Model, trace: Trace) -> Iterator[Happening]:
 
 
 def _action_for(happening: Happening, player: Player) -> Action:
+    """Return the action for an event of the search, which names a message by content, not by id."""
     if not isinstance(happening, Arrival):
         return happening
     sender, to, message, is_repeated = happening
@@ -125,7 +145,7 @@ def harm_of(model: Model, trace: Trace) -> str:
 
 
 def format_state(state: Mapping[str, Any]) -> Parts:
-    """Return what a reader follows in a state: the copies and the listings."""
+    """Return what a reader follows in a state: the copies, and the metadata of each topic."""
     shown: dict[str, str | None] = {}
     for name, value in state.items():
         if isinstance(value, Store):

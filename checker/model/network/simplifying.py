@@ -86,7 +86,7 @@ class Variant(NamedTuple):
             sent_by[place] = [sent for each in player.played[count:] for sent in each.sent]
 
     def play(self, roles: Roles, *, judges_messages: bool = False) -> Run:
-        """Play the variant up to its first breach. Raises ModelError if a role misbehaves."""
+        """Play the variant up to its first violation. Raises ModelError if a role misbehaves."""
         player = Player(self.layout, roles, judges_messages=judges_messages)
         kept: list[Line] = []
         with playing(player, "a simpler form of the run"):
@@ -179,6 +179,7 @@ class Simplifier:
         return self.run
 
     def _try(self, variant: Variant) -> bool:
+        """Play a variant, and keep it as the best if it still fails. Return whether it is kept."""
         run = self._attempt(variant) if self._has_budget() and variant != self._best else None
         if run is None or (found := variant_of(run)) == self._best:
             return False
@@ -195,6 +196,7 @@ class Simplifier:
         Shrinker(self._best.moves, self._try_moves, self._has_budget).shrink()
 
     def _try_moves(self, moves: Sequence[Move]) -> Sequence[Move] | None:
+        """Try other moves in the same cluster. Return those that were played, if they are kept."""
         return self._best.moves if self._try(Variant(self._best.layout, moves)) else None
 
     def _untangle(self) -> None:
@@ -218,6 +220,7 @@ def _end_of_effects(moves: Sequence[Move], cause: int) -> int:
 
 
 def _with_effect_earlier(moves: Sequence[Move], cause: int, effect: int) -> Sequence[Move]:
+    """Move the delivery at index `effect` up, to just after its `cause` and that one's effects."""
     end = _end_of_effects(moves, cause)
     if effect < end:
         return moves
@@ -225,6 +228,7 @@ def _with_effect_earlier(moves: Sequence[Move], cause: int, effect: int) -> Sequ
 
 
 def _with_cause_later(moves: Sequence[Move], cause: int, effect: int) -> Sequence[Move]:
+    """Move the chain of moves that contains `cause` down, to just before the delivery `effect`."""
     start = cause
     while (earlier := moves[start].cause) is not None and _end_of_effects(moves, earlier) > cause:
         start = earlier
@@ -249,10 +253,12 @@ def _mapped(value: Any, change: Callable[[Any], Any]) -> Any:  # noqa: ANN401 - 
 
 
 def _changed(moves: Sequence[Move], change: Callable[[Any], Any]) -> list[Move]:
+    """Apply `change` to every value within the steps of some moves."""
     return [move._replace(step=_mapped(move.step, change)) for move in moves]
 
 
 def _renamed(moves: Sequence[Move], names: Mapping[Any, Any]) -> list[Move]:
+    """Replace the names of nodes, clients or keys in some moves."""
     return _changed(moves, lambda it: names.get(it, it) if isinstance(it, str | bytes) else it)
 
 
@@ -341,6 +347,7 @@ def _plainer_steps(variant: Variant) -> Iterator[Variant]:
 
 
 def _plainer_actions(step: Action | Serve) -> Iterator[Action]:
+    """Yield simpler actions that could take the place of one step."""
     match step:
         case Deliver(is_repeated=True):
             yield replace(step, is_repeated=False)
@@ -405,7 +412,7 @@ def _smaller_clusters(variant: Variant) -> Iterator[Variant]:
     for topic in layout.topics:
         yield from _with_simpler_topic(variant, topic)
     # Two replicas come last, because most readers think of a majority as two of three.
-    counts = (1, 3, 2) if settings.replicas > 3 else (1,)  # noqa: PLR2004
+    counts = (1, 3, 2) if settings.replicas > 3 else (1,)  # noqa: PLR2004 - see above
     for replicas in dict.fromkeys((*counts, settings.replicas)):
         most = len(settings.first_disks) - (replicas == settings.replicas)
         for brokers in range(replicas, min(most, replicas + 2) + 1):
@@ -419,6 +426,7 @@ def _smaller_clusters(variant: Variant) -> Iterator[Variant]:
 
 
 def _with_fewer_vnodes(variant: Variant) -> Iterator[Variant]:
+    """Yield the variant in which one vnode does the work of all, and then those that lack one."""
     layout, moves = variant
     settings = layout.settings
     first = min(settings.first_ring)
@@ -431,6 +439,7 @@ def _with_fewer_vnodes(variant: Variant) -> Iterator[Variant]:
 
 
 def _with_simpler_topic(variant: Variant, topic: OldTopic) -> Iterator[Variant]:
+    """Yield variants without a topic, or in which its offsets or segment numbers begin lower."""
     layout, moves = variant
 
     def with_topic(*topics: OldTopic) -> Layout:
@@ -454,6 +463,8 @@ def _with_simpler_topic(variant: Variant, topic: OldTopic) -> Iterator[Variant]:
 
 
 def _with_offsets_from(moves: Sequence[Move], old: int, new: int) -> list[Move]:
+    """Shift the cursors in some moves, for a topic whose offsets begin at `new`, not `old`."""
+
     def shifted(value: object) -> object:
         if isinstance(value, Cursor) and value.offset >= old:
             return Cursor(value.source, Offset(value.offset - old + new))
@@ -493,6 +504,7 @@ def _binds_a_policy(step: Action | Serve) -> bool:
 
 
 def _plainer_policies(policy: Policy) -> Iterator[Policy]:
+    """Yield a policy without its spread, without its minimum of domains, or without one limit."""
     yield Policy(retention=policy.retention)
     yield replace(policy, min_domains=None)
     for limit in fields(policy.retention):

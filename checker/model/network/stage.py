@@ -1,6 +1,10 @@
-"""A judged cluster on which a race is arranged by hand, one request or tick at a time.
+"""A cluster on which a test or a seeded defect arranges a race by hand.
 
-Messages arrive in the order of their sending, but for those that are held, lost or repeated.
+A random run may need thousands of tries to hit one race. On a `Stage`, a few lines of Python make
+it happen. Messages arrive in the order of their sending, except for those that a selector holds,
+loses or repeats. For example, `stage.produce("a", hold=kind("Replicate", to="b2"))` keeps the
+record from b2, `stage.roll()` seals the segment, and `stage.release()` lets the record arrive late.
+The safety invariants are checked after every step.
 """
 
 from collections.abc import Callable, Iterable
@@ -95,7 +99,7 @@ def small_layout(
 
 
 class Stage:
-    """Plays on a `small_layout`. Any breach raises BreachError at once."""
+    """Plays requests and ticks on a `small_layout`. Any violation raises BreachError at once."""
 
     def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
         self.player = Player(layout, roles)
@@ -136,7 +140,7 @@ class Stage:
         """Make a request, and wait for its answer. No coordinator or other frontend gets a tick."""
         request = self.begin(operation, at, **fates)
         layout = self.network.layout
-        # A primary repeats lost records at its tick, and a vnode drops a proposed head at its own.
+        # A primary repeats lost records at its tick, and a vnode gives up a proposed segment.
         timers = (*layout.brokers, *sorted(layout.settings.tokens))
         running = [node for node in timers if node not in self.network.stopped]
         for _ in range(layout.settings.timeout):
@@ -200,7 +204,7 @@ class Stage:
         return self.ask(Roll(ROOT), at, **fates)
 
     def segment(self, place: int = -1, range_id: RangeId = ROOT) -> Segment:
-        """Return a listed segment, by default the last one of the root range."""
+        """Return the segment at an index of a range's log, by default the root range's last."""
         segments = self.truth.log(range_id).segments
         if not segments:
             raise StageError("the range has no segment")
@@ -211,7 +215,7 @@ class Stage:
         return [disk.broker for disk in self.segment(place).replicas]
 
     def end_faults(self, plan: Serve) -> bool:
-        """Let held messages go, and judge service. Return whether it was due."""
+        """Stop holding messages, and check liveness. Return whether liveness was required."""
         self.held.clear()
         self.script.append(plan)
         return Service(self.player, plan).play()

@@ -1,4 +1,8 @@
-"""The invariants of the target protocol by name, and the clause and sentence of each."""
+"""The invariants of the target protocol by name, with the rule and the sentence of each.
+
+Both are read from the invariant's docstring, which begins as in `[TGT-8] Every record ...`. So the
+reports and the tables of the specification quote the text that stands next to the code.
+"""
 
 import re
 from collections.abc import Callable, Mapping
@@ -11,7 +15,7 @@ from malachi_model.checker.model.network.service_invariants import SERVICE_INVAR
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
 }
-"""Those of safety and of service, which are the promises of the protocol."""
+"""The safety and liveness invariants, by name."""
 ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     **INVARIANTS,
     each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
@@ -23,12 +27,12 @@ class Statement(NamedTuple):
     """What a docstring says in its first paragraph."""
 
     clause: str
-    """The first clause that it cites."""
+    """The id of the first rule that it cites."""
     sentence: str
 
 
 def statement_in(function: Callable[..., object]) -> Statement:
-    """Return the first paragraph of a function's docstring, which begins with its clauses."""
+    """Return the first paragraph of a function's docstring, which begins with rule ids."""
     found = CITING.match(function.__doc__ or "")
     if found is None:
         return Statement("", function.__doc__ or "")
@@ -41,5 +45,5 @@ def invariant_named(name: str) -> Callable[..., str | None]:
 
 
 def statement_of(invariant: str) -> Statement:
-    """Return the clause and the sentence of an invariant."""
+    """Return the rule's id and the sentence of an invariant."""
     return statement_in(invariant_named(invariant))

@@ -1,4 +1,9 @@
-"""Draws whom the faults of a random run hit. Most runs lose only what the promise covers."""
+"""Draws which broker or copy a fault of a random run hits.
+
+A run that destroys most copies of a segment tests little, because nothing is guaranteed for that
+segment afterwards. So most runs allow only the losses that the protocol has to survive. For
+example, while b1's copy of a segment on b1, b2 and b3 is being rebuilt, b2 keeps its disk.
+"""
 
 from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Stop
 from malachi_model.checker.model.network.mixes import Dice, Mix
@@ -23,7 +28,7 @@ class Victims:
         return self._last
 
     def _new_broker(self) -> Broker:
-        """Draw a broker, and more often one that a segment lists as its primary or at all."""
+        """Draw a broker, mostly from the replicas of a recent segment, above all its primary."""
         segments = list(self.player.truth.listed())
         if not segments or self.dice.chance(0.2):
             return self.dice.choice(self.network.layout.brokers)
@@ -55,6 +60,7 @@ class Victims:
         return DamageCopy(broker, segment_id) if self._may_lose(broker, segment_id) else None
 
     def _may_lose(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
+        """Whether this run lets a broker lose its disk now, or only its copy of `segment_id`."""
         if self.mix.is_reckless:
             return True
         layout, losses = self.network.layout, self.player.losses
@@ -62,8 +68,9 @@ class Victims:
             # Such a disk may still be in a proposed segment, or have the last complete copy.
             return losses.allows(broker, segment_id)
         if layout.settings.replicas <= losses.majority:
-            return False
+            return False  # With one or two replicas, a majority needs them all.
         if self.mix.trusts_health:
+            # Like an operator, such a run relies on the health check alone.
             return self.player.races.is_health_confirmed()
         others = set(layout.brokers) - self.network.dead - {broker}
         return len(others) >= losses.majority and losses.allows(broker, segment_id)

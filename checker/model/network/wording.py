@@ -1,6 +1,9 @@
 """Short lines for messages, operations, results and actions, and for a whole run.
 
-A message is named by its class, so that a reader finds it in `reference/target/messages.py`.
+For example, the delivery of a batch to its primary reads `f1 -> b2: Append p1.1 to t/r0/s0`. A
+message is named by its class, so that a reader finds it in `reference/target/messages.py`. A
+message or a field that a change of the design has added is printed with its raw values, so it needs
+no code here.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -75,6 +78,7 @@ def topic_text(topic: Topic) -> str:
 
 
 def _log_text(topic: Topic, range_id: RangeId, log: Log) -> str:
+    """Describe one range by its last segment, by what has expired, and by whether it is retired."""
     said = segment_text(log.segments[-1]) if log.segments else f"{range_name(range_id)} is empty"
     if log.start > 0:
         said += f", expired below {log.start}"
@@ -86,6 +90,7 @@ def _span(span: Span) -> str:
 
 
 def _keys(records: Sequence[Record]) -> str:
+    """Name the keys of a batch, as a suffix such as `, key a, key b`."""
     keys = dict.fromkeys(each.key for each in records if each.key is not None)
     texts = (key.decode(errors="backslashreplace") for key in list(keys)[:MOST_KEYS])
     shown = "".join(f", key {text}" if text else ", empty key" for text in texts)
@@ -108,6 +113,7 @@ def membership_text(membership: Membership) -> str:
 
 
 def _for(request: RequestId | None) -> str:
+    """Return the suffix ` for p1.1`, or nothing for a message that belongs to no request."""
     return "" if request is None else f" for {request_name(request)}"
 
 
@@ -343,7 +349,7 @@ def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 
 
 
 def _focus_text(fetch: m.Fetch) -> str:
-    """Say what a brief view has to show."""
+    """Say which cursor or segment a `Fetch` asks about, as a suffix such as ` at t/r0/s1`."""
     if fetch.place is not None:
         return f" at {cursor_text(fetch.place.cursor)} of {range_name(fetch.place.range_id)}"
     return "" if fetch.segment_id is None else f" at {segment_name(fetch.segment_id)}"
@@ -451,7 +457,7 @@ def policy_phrases(policy: Policy) -> Iterator[str]:
 
 
 def answers_of(played: Played) -> list[str]:
-    """Return the answers that a step sends to clients. They are judged when they leave."""
+    """Return a line for each reply that a step sends to a client."""
     return [
         envelope_text(sent.sender, sent.to, message)
         for sent, message in played.sent
@@ -466,7 +472,7 @@ def run_lines(played: Sequence[Played], breaches: Sequence[Breach] = ()) -> Iter
 
 
 def harm_lines(played: Sequence[Played], breaches: Sequence[Breach]) -> Iterator[str]:
-    """Yield the breaches of a run's last step, after the answers that this step sends."""
+    """Yield the violations of a run's last step, after the replies that this step sends."""
     if played and breaches:
         yield from (f"It sends {answer}" for answer in answers_of(played[-1]))
     yield from (f"This violates {each.invariant}: {printable(each.harm)}." for each in breaches)
