@@ -210,19 +210,20 @@ def _most_like(
     """
     request = getattr(message, "request", None)
     alike = [
-        each
-        for each, other in among.items()
-        if each[:3] == wanted[:3] and getattr(other, "request", None) == request
+        message_id
+        for message_id, other in among.items()
+        if message_id[:3] == wanted[:3]  # the sender, the receiver and the kind
+        and getattr(other, "request", None) == request
     ]
     if not alike and request is not None:
         # Without an earlier roll or split, the request goes to another segment and its brokers.
         alike = [
-            each
-            for each, other in among.items()
-            if (each.kind, getattr(other, "request", None)) == (wanted.kind, request)
+            message_id
+            for message_id, other in among.items()
+            if (message_id.kind, getattr(other, "request", None)) == (wanted.kind, request)
             and _segment_in(other) != _segment_in(message)
         ]
-    same = [each for each in alike if among[each] == message]
+    same = [message_id for message_id in alike if among[message_id] == message]
     return next(iter(same or alike[-1:]), None)
 
 
