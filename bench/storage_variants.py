@@ -84,7 +84,7 @@ def cpu_seconds(checkout: Path) -> float:
     """Return the CPU time of the default test of a checkout's store, with all its processes."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     variables = os.environ | {"PYTHONPATH": str(checkout / "src")}
-    subprocess.run([*TEST, "--", "node", str(checkout / STORE_JS)], env=variables, check=True)
+    subprocess.run([*TEST, "--", "node", STORE_JS], cwd=checkout, env=variables, check=True)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
