@@ -1,7 +1,7 @@
 """sqlite_store.py JOURNAL_MODE SYNCHRONOUS: the reference's store, with its state in SQLite.
 
-It follows the advice of spec/target/store.md: a checksum of all rows, and a second file with the
-number of transactions.
+It follows the advice of spec/target/store.md: a checksum of all rows, and in WAL mode a second
+file with the number of transactions.
 """
 
 import json
@@ -59,7 +59,8 @@ class SqliteStore(RoleServer):
             gone = [(key,) for key in self.rows if key not in rows]
             self.database.executemany("DELETE FROM state WHERE key = ?", gone)
         self.rows = rows
-        self.count_file.write_bytes(b"%09d" % rows["count"])
+        if sys.argv[1] == "WAL":
+            self.count_file.write_bytes(b"%09d" % rows["count"])
 
 
 serve_role(SqliteStore("store"), sys.stdin.buffer, sys.stdout.buffer)
