@@ -1,6 +1,6 @@
 """The first sentence of a violation in a run of the target protocol.
 
-An invariant reports a bare fact, such as "t/r0/s0 is still listed". The headline before that fact
+An invariant reports a bare fact, such as "t/r0/s0 has not expired". The headline before that fact
 says why it is bad. An invariant that is not listed here shows only its fact.
 """
 
