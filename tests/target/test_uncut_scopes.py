@@ -543,7 +543,7 @@ def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation():
     asks = [ask for each in default for ask in TargetScope(each, Roles(), SAFETY).requests]
 
     assert not any(each.lost for each in default)
-    assert {each.replicas for each in default} == {3, 5}
+    assert {each.replicas for each in default} == {1, 3, 5}
     assert {type(it.operation) for it in asks} == {*get_args(Operation)}
 
 

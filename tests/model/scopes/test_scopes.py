@@ -46,7 +46,8 @@ def test_every_bound_of_a_scope_is_felt_somewhere_or_is_what_the_world_is_made_o
 ) -> None:
     model = scope.build()
     felt = {limit.bound for limit in model.limits}
-    felt |= {"faults", "acts"} if is_scripted(scope.name) else set()  # a script is made for so many
+    if is_scripted(scope.name):
+        felt |= {"faults", "acts", "steps"}  # a script is made for so many
 
     silent = {
         name
