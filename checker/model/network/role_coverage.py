@@ -13,7 +13,7 @@ import sys
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cache
-from types import ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
 from malachi_model.checker.model.network.bounds import Bounds
@@ -63,7 +63,8 @@ class _CountingRoles(Roles):
 
 def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
     """Search a scope with probes in the roles, and return the labels of the outcomes it reaches."""
-    roles, codes = _CountingRoles(), {}
+    roles = _CountingRoles()
+    codes: dict[FunctionType, CodeType] = {}
     for module in _modules():
         file, _ = _probed(module)
         codes |= file.codes(filter(file.is_source_of, functions_in(module)), roles.reported)

@@ -165,8 +165,9 @@ class Searches(ExitStack):
 
         for name in names:
             key = None
-            with suppress(UnknownValueError):  # the search of the scope has warned of that
-                key = verdicts and verdicts.key((target_scope(name, scope_entries()).build, labels))
+            if verdicts is not None:
+                with suppress(UnknownValueError):  # the search of the scope has warned of that
+                    key = verdicts.key((target_scope(name, scope_entries()).build, labels))
             stored = verdicts.read(key) if verdicts and key else None
             if stored is None:
                 tasks.append(partial(measure, name, key))
