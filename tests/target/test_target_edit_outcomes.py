@@ -17,6 +17,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.defects.target.seeding import arranged
+from malachi_model.checker.model.network.guarantees import GUARANTEES
 from malachi_model.checker.model.network.nodes import Roles
 from malachi_model.checker.model.sampling import near_edit
 from malachi_model.checker.model.scopes.scope_types import Level
@@ -24,6 +25,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.reference.target.messages import Fence
 from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow
@@ -101,6 +103,22 @@ def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsy
     assert (code, edit["outcome"], edit["clauses"]) == (Exit.OK, "changed", ["TGT-18"])
     assert edit["protocols"][0]["mattered"] > 0
     assert recorded_rules.edited_files() == []
+
+
+def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, monkeypatch):
+    def never(*_given):
+        """No fence is ever sent."""
+        return False
+
+    record_fences(FEWER_FENCES)
+    monkeypatch.setitem(GUARANTEES, Fence, never)
+
+    assert run(CHECK) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert "no harm was found.\nWarning: the edited code sends a message" in said
+    assert "breaks this: No fence is ever sent." in said
+    assert said.splitlines()[-1].endswith("a message breaks its guarantee.")
 
 
 def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monkeypatch):

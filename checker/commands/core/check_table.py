@@ -153,6 +153,8 @@ def verdict_line(run: CheckState) -> str:
     """Return the verdict of the whole check, with the word for it that the manual uses."""
     if broken := check_report.broken_invariants(run.reports):
         return names_line("FAIL (broken): a run violates ", [each.law.name for each in broken])
+    if run.display_verdict == "changed" and run.edit_check and run.edit_check.false_guarantee:
+        return "FAIL (changed): no new violation was found, but a message breaks its guarantee."
     if run.display_verdict != "holds":
         return VERDICTS[run.display_verdict]
     if _has_known_bugs(run):

@@ -4,4 +4,6 @@
 that fails, and `campaign` plays many and counts what they reached. A run is a script with `steps`,
 so a failure is searched, shown and saved like that of any scope. `paths` makes such a run from a
 path of a search.
+
+The runs that `check` adds after an edit, for any protocol, are here too. They begin in `near_edit`.
 """
