@@ -14,6 +14,7 @@ from malachi_model.checker.model.defects.target.seeding import (
     without,
 )
 from malachi_model.checker.model.network import copy_invariants as copies
+from malachi_model.checker.model.network import cost_invariants as costs
 from malachi_model.checker.model.network import listing_invariants as listings
 from malachi_model.checker.model.network import operator_invariants as operators
 from malachi_model.checker.model.network import service_invariants as service
@@ -128,7 +129,7 @@ def lost_transfer_is_not_repeated(node: Coordinator, event: Tick) -> Stepped:
     118,
     Tick,
     operator_runs.view_before_the_membership,
-    listings.records_are_kept_where_the_operator_asked,
+    costs.no_short_absence_moves_a_segment,
 )
 def move_ignores_an_unknown_rack(node: Coordinator, event: Tick) -> Stepped | None:
     """[TGT-48] A coordinator moves a copy without knowing the attributes of each replica."""
@@ -146,7 +147,7 @@ def move_ignores_an_unknown_rack(node: Coordinator, event: Tick) -> Stepped | No
     122,
     Tick,
     operator_runs.inventory_before_the_membership,
-    listings.records_are_kept_where_the_operator_asked,
+    costs.no_short_absence_moves_a_segment,
 )
 def move_goes_to_an_unknown_broker(node: Coordinator, event: Tick) -> Stepped | None:
     """[TGT-48] A coordinator moves a copy to a broker of which it knows only an inventory."""
@@ -260,7 +261,14 @@ def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
         for listed in topic.metadata.topics.values()
         if listed.policy is not None
     )
-    return misconfigured(coordinator.step, node, event, {"policies": policies})
+
+    def with_true_limits(expiry: m.Expire) -> m.Expire:
+        # The vnode would refuse an `Expire` that named the default limits.
+        topic = node.views[expiry.segment_id.range_id.topic]
+        return replace(expiry, limits=expiry.limits and node.settings.retention_of(topic))
+
+    stepped = misconfigured(coordinator.step, node, event, {"policies": policies})
+    return with_messages(stepped, m.Expire, with_true_limits)
 
 
 @seeded(124, Tick, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)

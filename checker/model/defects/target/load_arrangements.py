@@ -33,7 +33,7 @@ def paused_coordinator(stage: Stage) -> None:
 @arranged(
     brokers=4, racks="aabc", default_policy=Policy("rack"), policies=Map({BIND.policy: THREE_RACKS})
 )
-def late_move(stage: Stage) -> None:
+def move_under_an_old_policy(stage: Stage) -> None:
     """A move away from the only broker of a rack arrives after the topic has come to need it."""
     stage.produce("a")
     stage.roll()

@@ -226,26 +226,26 @@ def lost_membership(stage: Stage) -> None:
     stage.ask(ADD_BROKER, lose=kind("Members"))
 
 
-@arranged(racks="abc", newcomers=1, default_policy=Policy("rack", 3))
+@arranged(racks="ab", newcomers=1, default_policy=Policy("rack"), grace=8)
 def view_before_the_membership(stage: Stage) -> None:
-    """A coordinator sees a new broker in a segment, and does not know that it shares a rack."""
+    """A coordinator sees a new broker in a segment, and does not know that it adds a rack."""
     stage.ask(AddBroker(ADD_BROKER.disk, Map(rack="c")))
-    stage.tick("f1", suspects=[Broker("b3")])
+    stage.tick("f1", suspects=[Broker("b2")])
     _seal_a_record(stage)
-    stage.coordinate(4, suspects=[Broker("b1")], lose=kind("Members"))
+    stage.coordinate(4, lose=kind("Members"))
 
 
-@arranged(racks="abc", newcomers=1, default_policy=Policy("rack", 3))
+@arranged(racks="aab", newcomers=1, default_policy=Policy("rack"), grace=8)
 def inventory_before_the_membership(stage: Stage) -> None:
     """A restarted coordinator gets late inventories of a new broker, which shares a rack."""
     _seal_a_record(stage)
-    stage.ask(AddBroker(ADD_BROKER.disk, Map(rack="c")))
+    stage.ask(AddBroker(ADD_BROKER.disk, Map(rack="a")))
     question = kind("ListCopies", to=ADD_BROKER.disk.broker)
     stage.coordinate(2, hold=question)
     stage.do(Restart("c1"))
     for _ in range(3):
         stage.release(repeat=question)
-        stage.tick("c1", suspects=[Broker("b1")], lose=kind("Members"))
+        stage.tick("c1", lose=kind("Members"))
 
 
 # Health.

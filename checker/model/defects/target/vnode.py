@@ -479,7 +479,12 @@ def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> S
     return replace(after, absences=node.absences), sends
 
 
-@seeded(134, m.MoveReplica, load_runs.late_move, listings.records_are_kept_where_the_operator_asked)
+@seeded(
+    134,
+    m.MoveReplica,
+    load_runs.move_under_an_old_policy,
+    listings.records_are_kept_where_the_operator_asked,
+)
 def move_ignores_a_new_policy(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped:
     """[TGT-26] A vnode applies a move that takes away a rack which the topic now demands."""
     return misconfigured(vnode.step, node, event, {"policies": Map()})
