@@ -198,7 +198,7 @@ def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int
     if _is_refuted(found):
         return found
     if runs:
-        complain(f"trying up to {runs:,} edit-guided runs")
+        complain(f"trying edit-guided runs, for as long as {runs:,} random runs take")
     return look_for_harm(None, runs, jobs).as_results()
 
 
