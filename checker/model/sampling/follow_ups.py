@@ -170,7 +170,7 @@ class FollowUp:
         return (compared and compared.novel) or [sent.id for sent in self._step.sent]
 
     def _draw_fate(self, weights: Sequence[int]) -> Fate:
-        return self.dice.choices([*Fate], weights)[0]
+        return self.dice.choices(list(Fate), weights)[0]
 
     def _choose_first_fates(self) -> None:
         is_split, older = self.dice.chance(SPLIT_FATES), self._draw_fate(FATES_OF_OLDER)

@@ -117,15 +117,16 @@ class DamagedStore:
         longest = self._longest.get(segment.id, Span(segment.start))
         if served is not None and served != longest.between(longest.start, served.end):
             yield f"{name}: it serves altered records to a Read", False
-        wanted = self._expected(m.SendTail(segment, segment.start, PROBE), m.Tail)
-        if tail == (wanted and wanted.span) or (may_lack and (tail is None or not tail.records)):
+        expected = self._expected(m.SendTail(segment, segment.start, PROBE), m.Tail)
+        wanted = _span_of(expected)
+        if tail == wanted or (may_lack and (tail is None or not tail.records)):
             return
         if tail is not None and tail != longest.between(longest.start, tail.end):
             yield f"{name}: it sends altered records or request ids in a Tail", False
             return
         end = segment.start if tail is None else tail.end
         is_as_reported = end == (segment.start if report is None else report.end)
-        said = f"it sends {_tail_text(tail)}, and has to send {_tail_text(wanted and wanted.span)}"
+        said = f"it sends {_tail_text(tail)}, and has to send {_tail_text(wanted)}"
         yield f"{name}: {said}", is_as_reported
 
     def _once_had(self, segment_id: SegmentId, report: m.CopyReport | None) -> bool:
@@ -142,7 +143,7 @@ class DamagedStore:
         sealed = replace(segment, seal=Seal(span.end, span.size, NOW))
         served = self._ask(m.Read(REQUEST, sealed, segment.start, 1000), m.Served, segment.id)
         tail = self._ask(m.SendTail(segment, segment.start, PROBE), m.Tail, segment.id)
-        return Reading(served and served.span, tail and tail.span)
+        return Reading(_span_of(served), _span_of(tail))
 
     def _ask(
         self, question: m.Message, kind: type[Reply], about: SegmentId | None = None
@@ -172,6 +173,10 @@ def _report_text(report: m.CopyReport | None) -> str:
         return "no copy"
     status = report.status.value
     return f"a copy ({status}, end {report.end}, size {report.size}, move {report.move})"
+
+
+def _span_of(reply: m.Served | m.Tail | None) -> Span | None:
+    return None if reply is None else reply.span
 
 
 def _tail_text(span: Span | None) -> str:

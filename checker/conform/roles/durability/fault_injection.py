@@ -198,7 +198,8 @@ class DurabilityTest:
         recording = self._recording(workload)
         for path in recording.mapped:
             outcome.note(
-                f"{path} is mapped and never synced, so each crash lost what was stored there"
+                f"{path} is mapped and never synced, so the test discarded it at each crash. That is"
+                " harmless if the program rebuilds the file"
             )
         if recording.asked_for_ring:
             outcome.note("io_uring was switched off, because strace cannot show its writes")
