@@ -267,6 +267,8 @@ class Varies(Flag):
     ORDER = auto()
     """Otherwise no request that waits for a proposal is older than another."""
     DISPUTES = auto()
+    SILENCE = auto()
+    """Otherwise a vnode avoids no broker."""
     ABSENCES = auto()
     NEW_DISKS = auto()
     """Otherwise a vnode is told of none, and each disk that a coordinator hears of is new."""
@@ -283,7 +285,7 @@ FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
     Varies.DECISIONS: {Entry: {"decided": Map()}, Vnode: {"decided": Map()}},
     Varies.PARTS: {Frontend: {"parts": Map()}},
     Varies.SURVEYS: {Job: {"survey": None}},
-    Varies.PROPOSALS: {Vnode: {"avoided": frozenset()}},
+    Varies.SILENCE: {Vnode: {"avoided": frozenset()}},
     Varies.ABSENCES: {Vnode: {"absences": Map()}, Coordinator: {"spared": Map()}},
     Varies.ORDER: {Proposal: {"waited": Map()}},
     Varies.DISPUTES: {Proposal: {"disputed": frozenset()}},
@@ -363,7 +365,7 @@ _OF_AN_OPENING = (
     Case("any ranges", SHAPES | RETENTION, 1),
     Case("members", Varies.MEMBERS, 0),
     _ANY_RING,
-    Case("any proposal", Varies.PROPOSALS | Varies.ORDER, 0, 1),
+    Case("any proposal", Varies.PROPOSALS | Varies.ORDER | Varies.SILENCE, 0, 1),
     Case("suspects", Varies.SUSPECTS, 1),
 )
 _FEW_ELEMENTS = (Case("any", ALL & ~Varies.ORDER, elements=1),)
@@ -406,6 +408,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         *_OF_AN_OPENING,
         Case("placement", PLACEMENT, 0),
         Case("absences", Varies.ABSENCES, 0, 1),
+        Case("racks and silent brokers", Varies.RACKS | Varies.SILENCE, 0, 1),
     ),
     "a vnode gets Present": (
         *_OF_AN_OPENING,
