@@ -5,7 +5,8 @@
 
 The stores are in tests/data/storage. Some of them have threads, so each is tested several times. A
 verdict is right only if a failure also names the file operation at fault. Without `--whole`, only
-the runs of durability are played.
+the runs of durability are played. The stores in the folder `blind` were written without a look at
+the test, and their names say whether they are right or wrong.
 
 `--cost` compares the CPU time of the default test of `store.js` with that in a checkout of an
 earlier release. The exit code is 1 if a verdict is wrong, or if the test takes over twice as long.
@@ -65,6 +66,11 @@ VARIANTS = {
         for mode in ("WAL", "DELETE")
         for synchronous in ("FULL", "OFF")
     },
+    **{
+        path.stem: Variant(("node", str(path)), is_correct=path.name.startswith("right-"))
+        for path in sorted(STORES.glob("blind/*.js"))
+        if not path.name.startswith("lib-")
+    },
 }
 
 
@@ -108,7 +114,7 @@ def main() -> int:
         verdicts = [verdict_of(VARIANTS[name], is_whole=asked.whole) for _ in range(asked.times)]
         right = sum(is_right for is_right, _ in verdicts)
         wrong += asked.times - right
-        print(f"{name:<26} {right} of {asked.times} right  {min(verdicts)[1]}", flush=True)
+        print(f"{name:<34} {right} of {asked.times} right  {min(verdicts)[1]}", flush=True)
     return int(wrong > 0)
 
 
