@@ -1,7 +1,8 @@
 """Plays the runs of durability for `conform run --role`, and words their results."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from malachi_model.checker.conform.roles.durability.fault_injection import (
 )
 from malachi_model.checker.conform.roles.durability.file_system import write_image
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import progress_line
+from malachi_model.checker.support.progress import METER
 
 STRICT = "--require-durability"
 LOG_LINES = 10
@@ -27,21 +28,33 @@ FAULTS = {
     DAMAGED_FILES: ("damaged file", "damaged files"),
 }
 """What each run tries, in singular and plural."""
+COSTS = {POWER_LOSS: 35, DAMAGED_FILES: 15, KILLS: 15}
+"""Each run takes about as long as so many runs of a cluster."""
 
 
 def play_durability(
-    subjects: Sequence[Subject], names: Sequence[str], root: Path, seed: int, *, is_strict: bool
+    subjects: Sequence[Subject],
+    names: Sequence[str],
+    root: Path,
+    seed: int,
+    show: Callable[[int, str], None],
+    *,
+    is_strict: bool,
 ) -> list[Outcome]:
-    """Play some runs with each program, up to the first failure."""
+    """Play some runs with each program, up to the first failure.
+
+    Before each run, `show` gets the number of these runs that have passed, and the run's name.
+    """
     outcomes: list[Outcome] = []
-    with progress_line() as show:
+    with METER.running():
         for subject in subjects:
             folder = root / f"durability-of-{subject.role}"
             with closing(DurabilityTest(subject, folder, seed, is_strict=is_strict)) as test:
                 for name in names:
-                    if show is not None:
-                        show(f"{name} of the {subject.role}")
-                    outcomes.append(test.play(name))
+                    show(sum(not it.untested for it in outcomes), f"{name} of the {subject.role}")
+                    advance = partial(METER.advance, (subject.role, name))
+                    outcomes.append(test.play(name, advance))
+                    advance(1)
                     if outcomes[-1].has_failed:
                         return outcomes
     return outcomes

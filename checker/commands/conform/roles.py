@@ -3,10 +3,10 @@
 import shlex
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
+from itertools import chain, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -226,17 +226,22 @@ def run_role(asked: RoleOptions) -> int:
     starts = asked.starters()
     roles = tuple(starts)
     plays = selected_plays(asked, roles)
-    selected = len(plays) + len(asked.durability_names()) * len(asked.storing_commands())
+    costs: dict[Hashable, float] = dict.fromkeys(plays, 1)
+    for role, name in product(asked.storing_commands(), asked.durability_names()):
+        costs[role, name] = role_durability.COSTS[name]
+    selected = len(costs)
     METER.announce(f"testing the {' and the '.join(roles)} in {counted(selected, 'run')}")
     with TemporaryDirectory(prefix="malachi-role-", ignore_cleanup_errors=True) as root:
         programs = Programs(starts, Path(root))
         try:
-            with infrequent_gc():
-                results = play_all(asked, programs, plays)
-            results.bad_exit, lingering = programs.finish()
-            programs.close()
-            with infrequent_gc():
-                add_durability(asked, programs, Path(root), results)
+            with METER.running():
+                METER.expect(costs)
+                with infrequent_gc():
+                    results = play_all(asked, programs, plays, selected)
+                results.bad_exit, lingering = programs.finish()
+                programs.close()
+                with infrequent_gc():
+                    add_durability(asked, programs, Path(root), results, selected)
         except StartError as error:
             said = f"{error}; no {' or '.join(roles)} was tested"
             write_start_error(asked, said)
@@ -267,7 +272,14 @@ def run_role(asked: RoleOptions) -> int:
     return Exit.UNDETERMINED if results.undecided or not results.passed else Exit.OK
 
 
-def add_durability(asked: RoleOptions, programs: Programs, root: Path, results: Results) -> None:
+def show_progress(passed: int, selected: int, name: str) -> None:
+    """Say which run is being played."""
+    METER.show(f"{passed} of {selected} runs passed, now {name}")
+
+
+def add_durability(
+    asked: RoleOptions, programs: Programs, root: Path, results: Results, selected: int
+) -> None:
     """Play the selected runs of durability, unless a run has failed."""
     names, starts, commands = asked.durability_names(), asked.starters(), asked.storing_commands()
     if results.failed is not None and results.error is None:
@@ -285,7 +297,12 @@ def add_durability(asked: RoleOptions, programs: Programs, root: Path, results: 
             for role, argv in commands.items()
         ]
         results.outcomes = role_durability.play_durability(
-            subjects, names, root, asked.seed or 0, is_strict=asked.require_durability
+            subjects,
+            names,
+            root,
+            asked.seed or 0,
+            lambda passed, name: show_progress(len(results.passed) + passed, selected, name),
+            is_strict=asked.require_durability,
         )
     if results.failed is not None:
         results.outcomes = [it for it in results.outcomes if it.problem and it.problem.fault]
@@ -450,13 +467,14 @@ def play_fairly(play: Play, programs: Programs) -> Trial:
     return trial
 
 
-def play_all(asked: RoleOptions, programs: Programs, plays: Mapping[str, Play]) -> Results:
+def play_all(
+    asked: RoleOptions, programs: Programs, plays: Mapping[str, Play], selected: int
+) -> Results:
     """Play the runs up to the first that fails, and shrink that one."""
     results = Results()
-    METER.expect(dict.fromkeys(plays, 1))
     with METER.running():
         for name, play in plays.items():
-            METER.show(f"{len(results.passed)} of {len(plays)} runs passed, now {name}")
+            show_progress(len(results.passed), selected, name)
             try:
                 trial = play(programs) if asked.files else play_fairly(play, programs)
             except RevisionError as error:

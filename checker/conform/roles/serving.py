@@ -90,6 +90,8 @@ class RoleServer:
         durable_fields = class_in(self._spoken, type(node)).DURABLE
         self._codecs = {field: CODECS.of(types[field]) for field in durable_fields}
         self._file = Path(init.folder) / STATE_FILE
+        # A process that was killed may have left a rename that is not synced yet.
+        self._sync(self._file.parent)
         if (saved := self._read()) is not None:
             durable = {key: codec.decode(saved[key], key) for key, codec in self._codecs.items()}
             node = replace(node, **durable)

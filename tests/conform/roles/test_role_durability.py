@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.progress import METER
+from malachi_model.reference.target.events import Start
 from tests.support.roles import try_few_faults
 
 pytestmark = [
@@ -68,6 +71,8 @@ def edited_store(tmp_path, *edits):
         ("rot-truncates", DAMAGE, "the reading of wal"),
         pytest.param("no-checksum", DAMAGE, "the reading of wal", marks=pytest.mark.long),
         pytest.param("length-unchecked", DAMAGE, "the reading of wal", marks=pytest.mark.long),
+        ("wrong-no-sync-at-start", POWER, "the new process did not sync .* at its start"),
+        ("wrong-retry-skips-group", POWER, "missing or late"),
         pytest.param("sqlite-wal-off", POWER, "was not synced", marks=pytest.mark.long),
     ],
 )
@@ -78,13 +83,46 @@ def test_a_store_that_loses_data_fails_and_the_operation_is_named(name, only, fa
     assert re.search(f"^At fault: .*{fault}", said, re.MULTILINE), said
 
 
+def test_a_log_is_damaged_although_the_last_step_has_emptied_it(conform, monkeypatch):
+    """This store writes a checkpoint at each start."""
+    short = WORKLOADS["store"][0]
+
+    def script(layout, state):
+        yield from short.script(layout, state)
+        yield (Start(0),)
+
+    monkeypatch.setitem(WORKLOADS, "store", (replace(short, script=script, damages=40),))
+
+    code, said = conform(VARIANTS["wrong-length-unchecked"].argv, DAMAGE)
+
+    assert code == Exit.BROKEN
+    assert "At fault: the reading of log." in said
+
+
+@pytest.mark.usefixtures("few_faults")
+def test_the_progress_counts_and_weighs_the_runs_of_durability(conform, monkeypatch):
+    shown = []
+
+    def show(text):
+        shown.append((text, METER._plan.share_done()))  # noqa: SLF001 - a line is due only after 10 s
+
+    monkeypatch.setattr(METER, "show", show)
+
+    assert conform(STORE, "plain-requests", DAMAGE)[0] == Exit.OK
+
+    (first, _), (second, share) = shown
+    assert first == "0 of 2 runs passed, now plain-requests"
+    assert second == "1 of 2 runs passed, now damaged-files of the store"
+    assert 0 < share < 1 / 2
+
+
 @pytest.mark.usefixtures("few_faults")
 def test_group_commit_passes_and_the_pass_says_what_it_covered(conform):
     code, said = conform(VARIANTS["group-commit"].argv, "plain-requests", POWER, DAMAGE, KILLS)
 
     assert code == Exit.OK, said
     assert re.search(r"covered: 1 scripted run .* \d+ delayed answers", said)
-    assert re.search(r"survived \d+ kills .*, 45 power losses and 18 damaged files", said)
+    assert re.search(r"survived \d+ kills .*, \d+ power losses and 18 damaged files", said)
     assert "it loses data unnoticed. That is allowed" in said
 
 

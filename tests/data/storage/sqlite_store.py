@@ -5,6 +5,7 @@ file with the number of transactions.
 """
 
 import json
+import os
 import sqlite3
 import sys
 import zlib
@@ -24,6 +25,11 @@ class SqliteStore(RoleServer):
             self.database.close()
         folder = self._file.parent
         self.count_file = folder / "count"
+        if sys.argv[2] != "OFF":  # SQLite does not sync the log that it recovers after a kill.
+            for found in (*folder.iterdir(), folder):
+                descriptor = os.open(found, os.O_RDONLY)
+                os.fsync(descriptor)
+                os.close(descriptor)
         try:
             self.rows = self._rows_in(folder)
         except (sqlite3.Error, ValueError, TypeError):

@@ -35,6 +35,8 @@ class Wal {
   constructor(root) {
     Object.assign(this, { file: path.join(root, "wal"), disk: null, copies: new Map(), expired: new Map(), ops: [], last: null });
     const all = fs.existsSync(this.file) ? fs.readFileSync(this.file) : Buffer.alloc(0);
+    // A process that was killed may have left a frame, or the log's name, unsynced.
+    if (SYNC) for (const found of [this.file, root].filter(fs.existsSync)) { const fd = fs.openSync(found, "r"); fs.fsyncSync(fd); fs.closeSync(fd); }
     let at = 0;
     while (at < all.length) {
       const length = all.subarray(at, at + 4), isSized = at + HEAD <= all.length && (has("no-checksum") || has("length-unchecked") || sum(length).equals(all.subarray(at + 4, at + 8)));

@@ -1,4 +1,4 @@
-"""Chooses the bytes to flip and the files to cut, in the folder at the end of a recording.
+"""Chooses the bytes to flip and the files to cut, in a folder near the end of a recording.
 
 No file format is known, but the trace shows where each write began and ended. Lengths and checksums
 are usually at the edges of a write, so those bytes get their turns beside the values of records,
@@ -16,10 +16,12 @@ from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.conform.roles.durability.file_system import Image, Write
+from malachi_model.checker.conform.roles.durability.file_system import Image, Resize, Write
+from malachi_model.checker.conform.roles.durability.histories import Moment
+from malachi_model.checker.conform.roles.durability.operations import Answer
 from malachi_model.checker.conform.roles.durability.recordings import Recording
 from malachi_model.checker.conform.roles.durability.sampling import in_turns, shape_of
-from malachi_model.checker.conform.roles.durability.workloads import MARK
+from malachi_model.checker.conform.roles.durability.workloads import MARK, is_large
 from malachi_model.checker.support.wording import counted
 
 HEADER_BYTES, WORD = 16, 4
@@ -35,6 +37,8 @@ CUT_SHARE = 6
 """One damaged folder in so many has a cut file."""
 NEARBY = 4
 """A random byte is skipped if so many bytes on both sides are zero: that is unused space."""
+FULL_STEPS = 3
+"""A file that so many steps have written has a first record, a last one, and one between them."""
 
 
 class Written(NamedTuple):
@@ -71,12 +75,42 @@ class FileDamage:
         return f"the lowest bit of byte {self.offset:,} of {self.path} is flipped"
 
 
-def choose_damage(recording: Recording, image: Image, seed: int) -> list[FileDamage]:
-    """Return the damage to try, with the kinds of files and of places in turns."""
+def fullest_moment(recording: Recording) -> Moment:
+    """Return the end of the step after which to damage the files: the latest with the fullest.
+
+    The last step may have emptied a log by a checkpoint. That would leave nothing to damage in the
+    log, or only the latest write, whose damage passes for a torn write.
+    """
+    history = recording.history
+    ends = {turn.after.step: turn for turn in history.turns}
+    writers: dict[int, set[int]] = defaultdict(set)
+    best, most = history.now, 0
+    for _, operation, turn, files in recording.replay():
+        step = turn.before.step
+        if isinstance(operation, Write):
+            writers[operation.file].add(step)
+        elif isinstance(operation, Resize) and not operation.size:
+            writers[operation.file].clear()
+        # An early folder lacks too many kinds of state, such as tombstones.
+        if not isinstance(operation, Answer) or step < len(history.steps) // 2:
+            continue
+        if turn is not ends[step] or len(turn.after.states) > 1 or is_large(history.steps[step]):
+            continue
+        fullness: dict[str, int] = defaultdict(int)
+        for path, (inode, _) in files.image().items():
+            steps = min(FULL_STEPS, len(writers[inode.number]))
+            fullness[shape_of(path)] = max(fullness[shape_of(path)], steps)
+        if sum(fullness.values()) >= most:
+            best, most = turn.after, sum(fullness.values())
+    return best
+
+
+def choose_damage(recording: Recording, step: int, image: Image, seed: int) -> list[FileDamage]:
+    """Return the damage to try after a step, with the kinds of files and of places in turns."""
     dice = Random(seed)  # noqa: S311 - it has to be repeatable
     writes: dict[int, list[Written]] = defaultdict(list)
     for _, operation, turn, _ in recording.replay():
-        if isinstance(operation, Write):
+        if isinstance(operation, Write) and turn.before.step <= step:
             writes[operation.file].append(Written(turn.before.step, operation))
     # By name, because a log that was just compacted is still a log.
     in_place = {each.write.path for of_file in writes.values() for each in of_file}
@@ -115,12 +149,8 @@ def _places(
     """Yield the offsets that may be flipped in a file, by the kind of place."""
     some = [each.write for each in dice.sample(writes, min(len(writes), SAMPLED_WRITES))]
     for start in range(0, HEADER_BYTES, WORD):
-        # Either end of a word may be the high byte of a length.
         places = [start + at for at in dice.sample(range(WORD), WORD)]
-        yield (
-            f"header {start}",
-            [it.offset + at for it in some for at in places if at < len(it.data)],
-        )
+        yield f"header {start}", [it.offset + at for it in some for at in _zeros_first(it, places)]
     yield "trailer", [it.end - back for it in some for back in (1, 2) if back <= len(it.data)]
 
     values, at = [], data.find(MARK)
@@ -143,6 +173,14 @@ def _places(
     yield "any", used[:RANDOM_BYTES]
     # A flipped digit leaves a text well-formed, so only a checksum can reveal it.
     yield "digit", [it for it in used if data[it : it + 1].isdigit()][:RANDOM_BYTES]
+
+
+def _zeros_first(write: Write, places: Sequence[int]) -> list[int]:
+    """Order some places in a write. A zero is often the high byte of a length.
+
+    A flip there makes the record end beyond the file, so that it looks like a torn one.
+    """
+    return sorted((at for at in places if at < len(write.data)), key=lambda at: write.data[at] != 0)
 
 
 def _lengths(data: bytes, writes: Sequence[Written]) -> Iterator[int]:

@@ -43,20 +43,20 @@ class Reading(NamedTuple):
 
 
 class DamagedStore:
-    """The questions to a store after its workload, and the answers of an undamaged one."""
+    """The questions to a store after some step, and the answers of an undamaged one."""
 
-    def __init__(self, programs: Programs, history: History) -> None:
+    def __init__(self, programs: Programs, history: History, step: int) -> None:
         self._programs = programs
         self._history = history
         self._reference = roles_in(history.layout.revision).store
-        last = crashed(history.states[-1], history.layout.revision)
+        last = crashed(history.states[step + 1], history.layout.revision)
         assert isinstance(last, Store)
         self._right, _ = self._reference(last, Start(0))
         self._inventory = self._expected(m.ListCopies(), m.Inventory)
-        self._segments = watched_segments(history.steps)
+        self._segments = watched_segments(history.steps[: step + 1])
         self._longest: dict[SegmentId, Span] = {}
         """The most that the store has ever had of each copy."""
-        for state in history.states:
+        for state in history.states[: step + 2]:
             assert isinstance(state, Store)
             self._longest.update(
                 (key, it.span) for key, it in state.copies.items() if it.span.records

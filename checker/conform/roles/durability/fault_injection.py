@@ -12,14 +12,18 @@ from pathlib import Path
 
 from malachi_model.checker.conform.channel import Line
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.roles.durability import power_losses
-from malachi_model.checker.conform.roles.durability.damage import FileDamage, choose_damage
+from malachi_model.checker.conform.roles.durability import power_losses, successors
+from malachi_model.checker.conform.roles.durability.damage import (
+    FileDamage,
+    choose_damage,
+    fullest_moment,
+)
 from malachi_model.checker.conform.roles.durability.damaged_stores import DamagedStore
 from malachi_model.checker.conform.roles.durability.file_system import FileSystem, Image, Loss
 from malachi_model.checker.conform.roles.durability.histories import History, Moment
 from malachi_model.checker.conform.roles.durability.operations import UnseenError
 from malachi_model.checker.conform.roles.durability.power_losses import Crash
-from malachi_model.checker.conform.roles.durability.recordings import Recording, record
+from malachi_model.checker.conform.roles.durability.recordings import Recording, Tracer, record
 from malachi_model.checker.conform.roles.durability.recovery import Harm, Recovery, install
 from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
 from malachi_model.checker.conform.roles.durability.workloads import OWN, WORKLOADS, Step, Workload
@@ -135,12 +139,14 @@ class DurabilityTest:
         """Kill the process that is left."""
         self._programs.close()
 
-    def play(self, name: str) -> Outcome:
-        """Play one of the runs in `NAMES`, up to its first failure."""
+    def play(self, name: str, advance: Callable[[float], None]) -> Outcome:
+        """Play one of the runs in `NAMES`, up to a failure. `advance` gets the share done."""
+        workloads = WORKLOADS[self._subject.role]
         outcome = Outcome(name, self._subject.role)
         runs = {POWER_LOSS: self._cut_power, DAMAGED_FILES: self._damage, KILLS: self._kill}
         try:
-            for workload in WORKLOADS[self._subject.role]:
+            for done, workload in enumerate(workloads):
+                advance(done / len(workloads))
                 runs[name](workload, outcome)
                 if outcome.has_failed:
                     break
@@ -169,14 +175,15 @@ class DurabilityTest:
         if workload not in self._recordings:
             if reason := self._unseen or why_no_tracing():
                 raise UnseenError(reason)
-            # The traced process gets the same folder as the one that recovers.
-            self._programs.close()
-            recording = record(
-                subject.role, subject.argv, subject.limits, self._root, self._layout, workload
-            )
+            recording = record(self._tracer(), self._layout, workload)
             self._refuse_state_elsewhere(recording)
             self._recordings[workload] = recording
         return self._recordings[workload]
+
+    def _tracer(self) -> Tracer:
+        # The traced process gets the same folder as the one that recovers.
+        self._programs.close()
+        return Tracer(self._subject.role, self._subject.argv, self._subject.limits, self._root)
 
     def _refuse_state_elsewhere(self, recording: Recording) -> None:
         """Raise UnseenError if the node's first folder is enough to bring its last state back."""
@@ -198,12 +205,15 @@ class DurabilityTest:
         recording = self._recording(workload)
         for path in recording.mapped:
             outcome.note(
-                f"{path} is mapped and never synced, so the test discarded it at each crash. That is"
-                " harmless if the program rebuilds the file"
+                f"{path} is mapped and never synced, so the test discarded it at each crash. That"
+                " is harmless if the program rebuilds the file"
             )
         if recording.asked_for_ring:
             outcome.note("io_uring was switched off, because strace cannot show its writes")
         crashes = power_losses.choose_crashes(recording, self._seed)
+        kills = successors.choose_kills(recording, self._seed)
+        # A node that does not even survive one of these kills gets the simpler report.
+        crashes += [kill for kill in kills if kill not in crashes]
         for crash, folder, files in power_losses.with_folders(recording, crashes):
             problem = self._try_crash(recording, crash, folder, files, outcome.problem is not None)
             outcome.tried += problem is None
@@ -212,6 +222,50 @@ class DurabilityTest:
                 return
         if recording.error is not None:
             outcome.problem = _wrong_answer(recording.history, recording.error)
+        elif kills and not (outcome.problem is not None and self._old_revision()):
+            self._cut_power_after_kills(recording, kills, outcome)
+
+    def _cut_power_after_kills(
+        self, recording: Recording, kills: Sequence[Crash], outcome: Outcome
+    ) -> None:
+        try:
+            successions = successors.record_successors(self._tracer(), recording, kills)
+        except UnseenError as error:
+            outcome.note(f"a power loss after a kill and a restart was NOT TESTED: {error}")
+            return
+        for succession in successions:
+            files = succession.files()
+            for crash in succession.crashes(files):
+                if outcome.problem is not None and self._excuse(recording, crash):
+                    continue
+                problem = self._try_succession(recording, succession, crash, files)
+                outcome.tried += problem is None
+                outcome.problem = problem or outcome.problem
+                if outcome.has_failed:
+                    return
+
+    def _try_succession(
+        self,
+        recording: Recording,
+        succession: successors.Succession,
+        crash: Crash,
+        files: FileSystem,
+    ) -> Problem | None:
+        """Return the problem of a power loss at a successor, with the smallest loss that has it."""
+        history = recording.history
+
+        def problem_of(loss: Loss) -> Problem | None:
+            folder = files.image(loss)
+            if (harm := self._recover(history, folder, crash.moment, goes_on=False)) is None:
+                return None
+            story = [_step_line(history, crash.moment.step), *succession.story(recording, loss)]
+            fault, excuse = succession.fault(loss), self._excuse(recording, crash)
+            return self._found(Problem(story, SYNC_RULE, harm, fault, excuse, folder))
+
+        if (problem := problem_of(crash.loss)) is None:
+            return None
+        smaller = map(problem_of, power_losses.smaller_losses(crash.loss, files))
+        return next(filter(None, smaller), problem)
 
     def _try_crash(
         self, recording: Recording, crash: Crash, folder: Image, files: FileSystem, is_warned: bool
@@ -270,19 +324,21 @@ class DurabilityTest:
         if not workload.damages or outcome.problem is not None:
             return
         recording = self._recording(workload)
-        history, intact = recording.history, recording.image_until()
+        history = recording.history
         if recording.error is not None:
             outcome.problem = _wrong_answer(history, recording.error)
             return
-        if self._recover(history, intact, history.now, goes_on=False) is not None:
+        moment = fullest_moment(recording)
+        intact = recording.image_after(moment.step)
+        if self._recover(history, intact, moment, goes_on=False) is not None:
             outcome.untested = "it does not recover from undamaged files either"
             return
         refusals = 0
-        for damage in choose_damage(recording, intact, self._seed):
+        for damage in choose_damage(recording, moment.step, intact, self._seed):
             folder = damage.applied_to(intact)
-            harm, has_lost = self._start_damaged(history, folder, damage)
+            harm, has_lost = self._start_damaged(history, moment, folder, damage)
             if harm is not None and not harm.has_exited:
-                outcome.problem = self._damage_problem(history, damage, folder, harm)
+                outcome.problem = self._damage_problem(history, moment, damage, folder, harm)
                 return
             outcome.tried += 1
             if has_lost and not outcome.notes:
@@ -295,22 +351,23 @@ class DurabilityTest:
                 return
 
     def _start_damaged(
-        self, history: History, folder: Image, damage: FileDamage
+        self, history: History, moment: Moment, folder: Image, damage: FileDamage
     ) -> tuple[Harm | None, bool]:
         """Return what is wrong, and whether the node has lost data in a way that is allowed."""
         if self._subject.role == "store":
             install(self._programs, history, folder)
-            return DamagedStore(self._programs, history).check(looks_torn=damage.looks_torn)
-        harm = self._recover(history, folder, history.now, goes_on=False)
+            store = DamagedStore(self._programs, history, moment.step)
+            return store.check(looks_torn=damage.looks_torn)
+        harm = self._recover(history, folder, moment, goes_on=False)
         # Each of a vnode's files may go back in time by itself, so no state can be demanded.
         if harm is not None and harm.details and damage.looks_torn:
             return None, True
         return harm, False
 
     def _damage_problem(
-        self, history: History, damage: FileDamage, folder: Image, harm: Harm
+        self, history: History, moment: Moment, damage: FileDamage, folder: Image, harm: Harm
     ) -> Problem:
-        story = [f"{history.name} takes {counted(len(history.steps), 'step')}. Then {damage}."]
+        story = [f"{history.name} takes {counted(moment.step + 1, 'step')}. Then {damage}."]
         fault = f"the reading of {damage.path}, which does not notice the damage"
         if damage.written is not None:
             step, write = damage.written

@@ -14,7 +14,7 @@ bytes that are unknown here.
 import os.path
 import re
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from malachi_model.checker.conform.roles.durability.file_system import (
@@ -109,6 +109,8 @@ class Translator:
         self.mapped: dict[int, str] = {}
         """The files that the program can write through a shared mapping, with their paths."""
         self.answers = 0
+        self.inherited: Mapping[int, Sequence[Operation]] = {}
+        """After each of these answers, the folder is replaced by the result of the operations."""
         self._folder = folder
         self._answers_to = answers_to
         self._threads: dict[int, Thread] = {}
@@ -151,6 +153,14 @@ class Translator:
         self._lines.append(self._line_of(call))
         if isinstance(operation, Change):
             self.tree.apply(operation)
+
+    def _inherit(self, operations: Sequence[Operation]) -> None:
+        self.tree, self.mapped, self._mappings = Tree(), {}, {}
+        for operation in operations:
+            if isinstance(operation, Change):
+                self.tree.apply(operation)
+            if isinstance(operation, Naming):
+                self._last_inode = max(self._last_inode, operation.inode.number)
 
     # Paths and descriptors.
 
@@ -258,6 +268,8 @@ class Translator:
             for _ in range(bytes_in(call.arguments[1])[:count].count(b"\n")):
                 self.answers += 1
                 self._add(call, Answer(self.answers))
+                if self.answers in self.inherited:
+                    self._inherit(self.inherited[self.answers])
             return
         file, path = self._open_file(thread, call.arguments[0])
         if file is None:

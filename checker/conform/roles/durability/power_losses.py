@@ -77,8 +77,8 @@ def _distinct_crashes(recording: Recording) -> Iterator[tuple[Hashable, Crash]]:
     shapes: list[Hashable] = []  # Since the last promise, without immediate repetitions.
     for position, operation, turn, files in recording.replay():
         is_promise = isinstance(operation, Answer) and turn.is_promise
-        if not isinstance(operation, Answer) and shapes[-1:] != [_shape(operation)]:
-            shapes.append(_shape(operation))
+        if not isinstance(operation, Answer) and shapes[-1:] != [shape(operation)]:
+            shapes.append(shape(operation))
         if isinstance(operation, Change):
             changes.append(position)
         elif not is_promise:
@@ -90,7 +90,7 @@ def _distinct_crashes(recording: Recording) -> Iterator[tuple[Hashable, Crash]]:
             if (identity := (last_kept, gaps, loss.tear, moment.promises)) in seen:
                 continue
             seen.add(identity)
-            lost = frozenset(_shape(files.unsynced[each]) for each in loss.positions)
+            lost = frozenset(shape(files.unsynced[each]) for each in loss.positions)
             torn = loss.tear and files.tears(position).index(loss.tear)
             kind = (tuple(shapes if is_promise else shapes[-2:]), lost, torn)
             yield kind, Crash(position, moment, loss, is_promise, undoes_deletion)
@@ -98,7 +98,8 @@ def _distinct_crashes(recording: Recording) -> Iterator[tuple[Hashable, Crash]]:
             shapes = []
 
 
-def _shape(operation: Change | Sync) -> Hashable:
+def shape(operation: Change | Sync) -> Hashable:
+    """Return what the operations of one kind on the files of one kind have in common."""
     return type(operation), _is_deletion(operation), shape_of(operation.path)
 
 
@@ -108,14 +109,24 @@ def _is_deletion(operation: Operation) -> bool:
 
 def _losses(files: FileSystem, position: int) -> Iterator[tuple[Loss, bool]]:
     """Yield the losses to try after an operation, each with whether it undoes a deletion."""
-    deletions = {each for each, change in files.unsynced.items() if _is_deletion(change)}
-    others = [each for each in files.unsynced if each not in deletions]
-    names = {each for each in others if isinstance(files.unsynced[each], Naming)}
-    singles = ({each} for each in (*others[:1], *others[-SINGLE_LOSSES:]))
-    for lost in (set(), set(others), names, set(others) - names, *singles):
-        yield Loss(files.with_dependents(lost)), False
+    broad = list(broad_losses(files))
+    yield Loss(), False
+    yield from ((loss, False) for loss, undoes_deletion in broad if not undoes_deletion)
+    others = [each for each, change in files.unsynced.items() if not _is_deletion(change)]
+    for single in (*others[:1], *others[-SINGLE_LOSSES:]):
+        yield Loss(files.with_dependents({single})), False
     if position in files.unsynced:
         yield from ((Loss(tear=tear), False) for tear in files.tears(position))
+    yield from ((loss, True) for loss, undoes_deletion in broad if undoes_deletion)
+
+
+def broad_losses(files: FileSystem) -> Iterator[tuple[Loss, bool]]:
+    """Yield the losses of all unsynced changes of a kind, each with whether those are deletions."""
+    deletions = {each for each, change in files.unsynced.items() if _is_deletion(change)}
+    others = files.unsynced.keys() - deletions
+    names = {each for each in others if isinstance(files.unsynced[each], Naming)}
+    for lost in (others, names, others - names):
+        yield Loss(files.with_dependents(lost)), False
     if deletions:
         yield Loss(files.with_dependents(deletions)), True
 
@@ -146,20 +157,20 @@ def story(recording: Recording, crash: Crash) -> Iterator[str]:
     for position, operation, turn, _ in recording.replay():
         if position > crash.position:
             break
-        fate = _fate(crash.loss, position)
-        if fate or turn.before.step == crash.moment.step:
-            lines += [(text, fate) for text in _texts(recording, operation, turn)]
+        remark = fate(crash.loss, position)
+        if remark or turn.before.step == crash.moment.step:
+            lines += [(text, remark) for text in _texts(recording, operation, turn)]
     # The first loss is the one at fault, so it stays even if it is long ago.
-    first_lost = next((place for place, (_, fate) in enumerate(lines) if fate), None)
+    first_lost = next((place for place, (_, remark) in enumerate(lines) if remark), None)
     skipped = 0
-    for place, (text, fate) in enumerate(lines):
+    for place, (text, remark) in enumerate(lines):
         if place != first_lost and place < len(lines) - SHOWN_OPERATIONS:
             skipped += 1
             continue
         if skipped:
             yield f"  ({counted(skipped, 'more operation')})"
         skipped = 0
-        yield f"  {text}{fate}"
+        yield f"  {text}{remark}"
 
 
 def _texts(recording: Recording, operation: Operation, turn: Turn) -> list[str]:
@@ -168,7 +179,8 @@ def _texts(recording: Recording, operation: Operation, turn: Turn) -> list[str]:
     return [f"it sends: {envelope_text(recording.history.name, *send)}" for send in turn.sends]
 
 
-def _fate(loss: Loss, position: int) -> str:
+def fate(loss: Loss, position: int) -> str:
+    """Return the remark for an operation that a loss undoes, or else nothing."""
     if loss.tear is not None and loss.tear.position == position:
         rest = ", and zeros follow" if loss.tear.has_zeros else ""
         return f"  <- torn after {counted(loss.tear.kept, 'byte')}{rest}"

@@ -7,7 +7,7 @@ At the end, the folder that follows from the trace has to equal the real one. Th
 each way of writing that `operations` does not know.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -39,6 +39,7 @@ from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.model.network.nodes import Layout
 
 RING = "io_uring_setup"
+UNSEEN_ANSWERS = "the trace does not show when it writes its answers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +66,7 @@ class Recording:
             yield position, operation, self.history.turns[answers], files
             answers += isinstance(operation, Answer)
 
-    def image_until(self, is_reached: Callable[[Turn], bool] = lambda _turn: False) -> Image:
+    def image_until(self, is_reached: Callable[[Turn], bool]) -> Image:
         """Return the folder that a kill leaves before some turn, or else at the end."""
         latest = FileSystem()
         for _, operation, turn, files in self.replay():
@@ -74,38 +75,69 @@ class Recording:
                 break
         return latest.image()
 
+    def image_after(self, step: int) -> Image:
+        """Return the folder that a kill leaves at the last answer of a step."""
+        last = [turn for turn in self.history.turns if turn.after.step == step][-1]
+        return self.image_until(lambda turn: turn is last)
 
-def record(
-    role: str, argv: Sequence[str], limits: Limits, root: Path, layout: Layout, workload: Workload
-) -> Recording:
-    """Run a workload in a new process. Raises UnseenError."""
-    trace, pipes = root / "trace", []
 
-    def start() -> Program:
-        program = start_over_pipes(traced(argv, trace), limits)
-        pipes.append(f"pipe:[{program.output_inode()}]")
+class Tracer:
+    """One new process of a program, under strace."""
+
+    def __init__(self, role: str, argv: Sequence[str], limits: Limits, root: Path) -> None:
+        self.programs = Programs({role: self._start}, root)
+        self._argv = argv
+        self._limits = limits
+        self._trace = root / "trace"
+        self._pipes: list[str] = []
+
+    def _start(self) -> Program:
+        program = start_over_pipes(traced(self._argv, self._trace), self._limits)
+        self._pipes.append(f"pipe:[{program.output_inode()}]")
         return program
 
-    programs = Programs({role: start}, root)
+    def translate(
+        self, folder: Path, inherited: Mapping[int, Sequence[Operation]]
+    ) -> tuple[Translator, list[Call]]:
+        """Read the trace of the process, which has ended. Raises UnseenError."""
+        translator = Translator(str(folder), self._pipes[0])
+        translator.inherited = inherited
+        try:
+            calls = _calls_in(self._trace)
+            translator.follow(calls)
+        except UnreadableTraceError as unreadable:
+            raise UnseenError(str(unreadable)) from None
+        return translator, calls
+
+    def operations_after(
+        self, history: History, inherited: Mapping[int, Sequence[Operation]]
+    ) -> list[Operation]:
+        """Return what the process did to folders that others had left. Raises UnseenError."""
+        folder = self.programs.folder_of(history.name, history.first)
+        translator, _ = self.translate(folder, inherited)
+        if translator.answers < self.programs.answers:
+            raise UnseenError(UNSEEN_ANSWERS)
+        _compare(translator, folder)
+        return translator.operations
+
+
+def record(tracer: Tracer, layout: Layout, workload: Workload) -> Recording:
+    """Run a workload in a new process. Raises UnseenError."""
+    programs = tracer.programs
     history = History(programs, layout, workload)
     try:
         error = _play(history)
     finally:
         programs.close()
     folder = programs.folder_of(history.name, history.first)
-    translator = Translator(str(folder), pipes[0])
-    try:
-        calls = _calls_in(trace)
-        translator.follow(calls)
-    except UnreadableTraceError as unreadable:
-        raise UnseenError(str(unreadable)) from None
+    translator, calls = tracer.translate(folder, {})
     asked_for_ring = any(call.name == RING for call in calls)
     if asked_for_ring and isinstance(error, ProgramError):
         raise UnseenError("it needs io_uring, whose writes strace cannot show")
     if not history.turns:
         raise UnseenError(f"it does not run under strace: {error}")
     if translator.answers < len(history.turns):
-        raise UnseenError("the trace does not show when it writes its answers")
+        raise UnseenError(UNSEEN_ANSWERS)
     if not isinstance(error, ProgramError):
         _compare(translator, folder)
     end = translator.operations.index(Answer(len(history.turns))) + 1

@@ -7,7 +7,8 @@ A node can also recover the right state and leave its files broken, for example 
 record at the end of its log. So it then gets more to write, restarts again, and is asked again.
 """
 
-from collections.abc import Iterator, Sequence
+import dataclasses
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.roles.durability import workloads
@@ -73,6 +74,18 @@ def harm_of(error: ProgramError) -> Harm:
     return Harm(str(error), has_exited=error.outcome == "error/exit")
 
 
+def _attempt(when: str, act: Callable[[], None]) -> Harm | None:
+    try:
+        act()
+    except WrongStateError as error:
+        harm = error.harm
+    except ProgramError as error:
+        harm = harm_of(error)
+    else:
+        return None
+    return harm._replace(text=f"{when}, {harm.text}")
+
+
 def segments_in(steps: Sequence[Step]) -> list[Segment]:
     """Return the segments that some steps describe, as active ones, the latest last."""
     segments = {}
@@ -96,6 +109,7 @@ class Recovery:
     def __init__(self, programs: Programs, history: History, moment: Moment) -> None:
         self._programs = programs
         self._history = history
+        self._moment = moment
         self._steps = history.steps[: moment.step + 1]
         self._candidates = [Candidate(self._new_shadow(moment), node) for node in moment.states]
 
@@ -110,24 +124,29 @@ class Recovery:
 
     def check(self, *, goes_on: bool = True) -> Harm | None:
         """Start the node on the folder that it has now, and return what is wrong, if anything."""
-        when = "after the restart"
-        try:
-            self._restart(FRESH_IDS[0])
-            if goes_on:
-                when = "after the restart, at its next writes"
-                writes = tuple(self._more_writes())
-                for event in writes:
-                    self._tell(event)
-                when = "after the restart, more writes and a second restart"
-                self._steps = [writes]  # Only these are read back. An inventory covers the rest.
-                self._restart(FRESH_IDS[1])
-        except WrongStateError as error:
-            harm = error.harm
-        except ProgramError as error:
-            harm = harm_of(error)
-        else:
-            return None
-        return harm._replace(text=f"{when}, {harm.text}")
+        harm = self.start()
+        if harm is not None or not goes_on:
+            return harm
+        when = "after the restart, more writes and a second restart"
+        return self.write_more() or _attempt(when, lambda: self._restart(FRESH_IDS[1]))
+
+    def start(self) -> Harm | None:
+        """Start the node, and ask it for all that it keeps."""
+        return _attempt("after the restart", lambda: self._restart(FRESH_IDS[0]))
+
+    def write_more(self) -> Harm | None:
+        """Give the started node more to write."""
+        return _attempt("after the restart, at its next writes", self._write_more)
+
+    def moment(self) -> Moment:
+        """Return the states that the node's answers since the crash still allow."""
+        return dataclasses.replace(self._moment, states=tuple(it.node for it in self._candidates))
+
+    def _write_more(self) -> None:
+        writes = tuple(self._more_writes())
+        for event in writes:
+            self._tell(event)
+        self._steps = [writes]  # Only these are read back. An inventory covers the rest.
 
     def _restart(self, fresh_id: int) -> None:
         history = self._history

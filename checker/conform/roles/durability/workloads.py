@@ -108,6 +108,10 @@ def _replicate(segment: Segment, span: Span) -> Event:
     return arrival(segment.primary.broker, m.Replicate(segment, span))
 
 
+def _twice(event: Event) -> Step:
+    return event, event
+
+
 def _followed(range_id: RangeId, seq: int) -> Segment:
     return segment_of(range_id, seq, PEERS[0], OWN, PEERS[1])
 
@@ -148,7 +152,11 @@ def _store_life(_layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
         append(alone, batch_at(alone, alone.start + 9)),
     )
     yield _replicate(last, batch_at(last, last.start + 3)), arrival("c2", m.ListCopies())
-    yield _replicate(last, batch_at(last, last.start + 6)), arrival("c1", m.Fence(last))
+    # A repetition changes nothing, but its reply promises as much as that of the pending original.
+    yield _twice(_replicate(last, batch_at(last, last.start + 6)))
+    yield _twice(arrival("c1", m.Fence(_followed(ROOT, 8))))
+    yield _twice(healing(followed, batch_at(followed, followed.start + 9)))
+    yield _replicate(last, batch_at(last, last.start + 9)), arrival("c1", m.Fence(last))
     yield (append(alone, batch_at(alone, alone.start + 12, records=1)),)
 
 
@@ -226,6 +234,7 @@ def _vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
         arrival("f1", question),
         _commit("q2", 3, "h"),
     )
+    yield _twice(*operate(TopicName("w"), CreateTopic(TopicName("w"), 4)))
     yield (_commit("q1", 4, "g"),)
 
 
