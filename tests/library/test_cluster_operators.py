@@ -121,16 +121,15 @@ def test_health_says_no_until_each_vnode_knows_of_a_new_disk():
     assert cluster.health().is_healed
 
 
-def test_a_hard_policy_waits_for_a_new_broker_in_the_missing_rack():
+def test_the_last_broker_of_a_needed_rack_retires_only_after_another_has_joined():
     cluster = Cluster(racks="abc", policy=Policy("rack", 3))
     cluster.create_topic("t")
     cluster.produce("t", b"a")
     cluster.add_broker("a")
-    cluster.retire_broker("b3")
-    cluster.settle()
-    (segment,) = cluster.segments("t")
-    assert cluster.health().obstacles == (Obstacle(Reason.RETIRED, "b3", segment.id),)
+    with pytest.raises(RequestError, match="too_few_brokers"):
+        cluster.retire_broker("b3")
     new = cluster.add_broker("c")
+    cluster.retire_broker("b3")
     cluster.settle()
     assert cluster.health().is_healed
     assert cluster.holders(cluster.segments("t")[0]) == ["b1", "b2", new]

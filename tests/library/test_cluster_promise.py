@@ -59,6 +59,9 @@ def two_die_in_turn(roles):
         cluster.stop(broker)
         cluster.settle()
         assert most_lost_disks_in_a_segment(cluster, [broker]) == 0
+    # The restart makes the vnode forget whom the coordinator suspects.
+    cluster.stop("v1")
+    cluster.start("v1")
     return cluster
 
 

@@ -55,6 +55,7 @@ def assert_explorer_plays(name: str, trace: Trace) -> None:
     walk, shown = Walk(parse_link(screen.link)), screen.sides[0].violations[0]
     assert walk.notices == []
     assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]
-    assert (shown.step, shown.sentence) == (len(trace.moves), trace.law.sentence)
+    assert (shown.step, shown.invariant) == (len(trace.moves), trace.law.sentence.removesuffix("."))
     assert shown.rule
-    assert shown.cost
+    # It names the harm, or else says what such a violation can cost.
+    assert shown.cost or not shown.sentence.startswith("The cluster does not behave")

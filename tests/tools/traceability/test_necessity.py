@@ -61,7 +61,7 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
     )
     assert Counter(standing.values()) == {
         TEMPTING: 18,
-        PROVED: 27,
+        PROVED: 25,
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }

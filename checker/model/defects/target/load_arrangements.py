@@ -60,15 +60,20 @@ def crowd(stage: Stage) -> None:
     stage.produce("a")
 
 
-# The seed gives five producers a rhythm in which one of them is always a message late.
-scattered_crowd = replace(
-    crowd,
-    layout=replace(
+def scattered_producers(stage: Stage) -> None:
+    """Five producers compete for one range, each through any of five frontends."""
+    stage.produce("a")
+
+
+scattered_crowd = Arrangement(
+    replace(
         small_layout(replicas=1, segment_max_bytes=100),
         frontends=("f1", "f2", "f3", "f4", "f5"),
         coordinators=("c1",),
     ),
-    plan=replace(crowd.plan, seed=80),
+    scattered_producers,
+    # This seed gives the producers a rhythm in which one of them is always a message late.
+    replace(crowd.plan, seed=80),
 )
 
 
