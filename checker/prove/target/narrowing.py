@@ -368,6 +368,7 @@ _OF_AN_OPENING = (
     Case("any proposal", Varies.PROPOSALS | Varies.ORDER | Varies.SILENCE, 0, 1),
     Case("suspects", Varies.SUSPECTS, 1),
 )
+_SHARED = Varies.JOBS | Varies.SHARED_CLOSINGS
 _FEW_ELEMENTS = (Case("any", ALL & ~Varies.ORDER, elements=1),)
 
 CASES: Mapping[str, tuple[Case, ...]] = {
@@ -387,8 +388,8 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a store gets Tick": _OF_A_PRIMARY,
     "a store gets Remove": (Case("any copy", Varies.COPIES), Case("waiters", Varies.WAITERS)),
     "a frontend gets Fenced": (
-        Case("any ranges", _ONE_RING, 1),
-        Case("two closings with up to one answer", Varies.JOBS | Varies.SHARED_CLOSINGS, 1, 1),
+        Case("any ranges", _ONE_RING & ~PLACEMENT, 1),
+        Case("two produces that close, with up to one answer", _SHARED, 1, 1, messages.Produce),
     ),
     "a frontend gets Request": _OF_A_FRONTEND,
     "a frontend gets View": _OF_A_FRONTEND,
