@@ -1,4 +1,4 @@
-"""The checker. docs/architecture.md says what each folder holds, and where to begin."""
+"""The checker. docs/architecture.md follows one check through it, and says where to begin."""
 
 if __name__ == "checker":
     # Imported by its short name from a checkout that is not installed: see malachi_model.old_names.

@@ -116,7 +116,7 @@ CORE = ("support", "versions", "search", "model", "report")
 
 def allowed(table: int) -> dict[str, set[str]]:
     """What one of the manual's two tables of folders lets each folder import."""
-    section = (ROOT / "docs" / "architecture.md").read_text("utf-8").partition("## Folders")[2]
+    section = (ROOT / "docs/maintainers/folders.md").read_text("utf-8").partition("## Folders")[2]
     found: dict[str, set[str]] = {}
     for line in re.findall(r"(?m)(?:^\| `.*\n)+", section)[table].splitlines():
         folders, _, others = line.strip("|").split("|")
