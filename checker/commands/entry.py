@@ -30,13 +30,13 @@ def main() -> None:
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.
-        from malachi_model.checker.support.processes import install_handlers  # noqa: PLC0415
+        from malachi_model.checker.support.processes import install_handlers  # noqa: PLC0415 - see above
 
         install_handlers()
-        from malachi_model.checker.support.supervision import supervise_rules  # noqa: PLC0415
+        from malachi_model.checker.support.supervision import supervise_rules  # noqa: PLC0415 - as above
 
         supervise_rules()
-        from malachi_model.checker.commands.main import run  # noqa: PLC0415
+        from malachi_model.checker.commands.main import run  # noqa: PLC0415 - as above
 
         code = run(sys.argv[1:])
     except KeyboardInterrupt:

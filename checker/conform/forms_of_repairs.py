@@ -41,7 +41,7 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
     return replace(held, vnodes=held.vnodes.set(vnode, metadata_of(newest, topic)))
 
 
-def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
+def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401 - the arguments of any call
     """[REP-1] Run a call, and keep the views that its commands returned even if the call fails."""
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.callbacks].index("command")
@@ -251,7 +251,7 @@ def read_to_own_horizon(
     read: Function,
     front: Frontend,
     range_id: RangeId,
-    *given: Any,  # noqa: ANN401
+    *given: Any,  # noqa: ANN401 - the other arguments of `read`
 ) -> object:
     """[REP-6] Read a range, but only up to the offset `lowest_horizon` plus `above`.
 

@@ -23,7 +23,7 @@ class CallbackStream(io.RawIOBase):
         """Return True: the stream supports reading."""
         return True
 
-    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override] # callers pass a memoryview
         """Read the available bytes into a buffer, and return their number."""
         chunk = self._read(len(buffer))
         buffer[: len(chunk)] = chunk

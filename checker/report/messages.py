@@ -289,7 +289,7 @@ def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]
             seen.append(happenings.BatchRefused(event.args["segment"]))
         if event.call == "read_consume" and isinstance(event.reply, Page):
             seen.append(happenings.Paged(event.args["range"]))
-    setup = Setup((caller,), front and front.options, after.ring)  # type: ignore[arg-type]
+    setup = Setup((caller,), front and front.options, after.ring)  # type: ignore[arg-type] # an event may have no frontend
     cluster = Cluster(setup, REFERENCE, (front, after, Map(), Surroundings(), Callers()))
     cluster.name = caller
     for each in seen:

@@ -29,7 +29,7 @@ import orjson
 try:
     import tomli as tomllib
 except ModuleNotFoundError:  # in a browser
-    import tomllib  # type: ignore[no-redef]
+    import tomllib  # type: ignore[no-redef] # the same interface
 
 LINE_BYTES = 16 << 20
 """The maximum length of an input line, in bytes."""
@@ -231,7 +231,7 @@ class Utf8Stream(io.RawIOBase):
         """Return True: the stream supports reading."""
         return True
 
-    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override] # callers pass a memoryview
         """Fill a buffer with the next converted bytes. From a pipe, take only what has arrived."""
         while not self._ready:
             if self._error:

@@ -89,7 +89,7 @@ def spec_command(
         return report_properties(wanted, form)
     if is_trace or is_break:
         # Only here: reading a chapter needs neither worlds nor mutants.
-        from malachi_model.checker.tools.traceability.clauses import (  # noqa: PLC0415
+        from malachi_model.checker.tools.traceability.clauses import (  # noqa: PLC0415 - slow to import
             rewrite_breaking_list,
             trace_clauses,
         )
@@ -171,8 +171,8 @@ def print_markdown(text: str) -> None:
         say(text)
         return
     # Only here: whatever needs no formatting starts without it.
-    from rich.console import Console  # noqa: PLC0415
-    from rich.markdown import Markdown  # noqa: PLC0415
+    from rich.console import Console  # noqa: PLC0415 - slow to import
+    from rich.markdown import Markdown  # noqa: PLC0415 - slow to import
 
     console = Console(file=sys.stdout)
     console.print(Markdown(text), width=min(console.width, WIDEST))

@@ -321,7 +321,7 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     copies = {each.path: each.content_path for each in group.inputs if each.pipe}
     paths = [each.path for each in group.inputs]
     if group.kind in IN_FOLDERS:
-        from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415
+        from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415 - slow to import
 
         names = [each.name for each in group.inputs]
         named = {each.name: each.content_path for each in group.inputs if each.pipe}
@@ -331,7 +331,7 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
         return replace(
             replayed, lines=chain(unrecorded_repair_lines(own["repairs"]), replayed.lines)
         )
-    from malachi_model.checker.commands.observe.history import judge_histories  # noqa: PLC0415
+    from malachi_model.checker.commands.observe.history import judge_histories  # noqa: PLC0415 - slow to import
 
     tool = group.kind if options["kind"] else None
     return judge_histories(paths, copies, tool=tool, **own)

@@ -435,7 +435,7 @@ def serve_demo(
         async with servers.running_demo(wanted) as demo:
             output.say(" ".join(map(str, demo.addresses)))
             output.flush_stdout()
-            while not _is_interrupted() and not demo.cluster.crash.done():  # noqa: ASYNC110
+            while not _is_interrupted() and not demo.cluster.crash.done():  # noqa: ASYNC110 - polls a flag
                 await asyncio.sleep(live_run.TICK)
 
     with REQUEST:

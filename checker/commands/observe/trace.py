@@ -61,7 +61,7 @@ class EventLogFile:
         try:
             if self._file is None:
                 target = os.dup(sys.stdout.fileno()) if self._path == Path("-") else self._path
-                self._file = self._stack.enter_context(open(target, "wb", 0))  # noqa: PTH123, SIM115
+                self._file = self._stack.enter_context(open(target, "wb", 0))  # noqa: PTH123, SIM115 - a path or a descriptor, which the stack closes
                 complain(f"tracing {self._node}; Ctrl-C ends it")
             left = lines
             while left:

@@ -36,8 +36,8 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     explorer.
     """
     # Slow to import, and no other command needs them.
-    from malachi_model.checker.tools.explorer import bundle  # noqa: PLC0415
-    from malachi_model.checker.tools.site import build, require_site_extra  # noqa: PLC0415
+    from malachi_model.checker.tools.explorer import bundle  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.tools.site import build, require_site_extra  # noqa: PLC0415 - slow to import
 
     require_site_extra()
     output.claim_folder(folder, "site")

@@ -619,7 +619,7 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
     return planned, Tag("ok", {"placements": placements, "dispatches": dispatches})
 
 
-def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
+def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401 - ids are any terms
     """Return the frontend after it learns that someone else sealed a segment at `end`.
 
     Nothing changes unless the frontend appends to that segment or is due to fence it.
@@ -636,14 +636,14 @@ def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> B
     return continue_after_seal(broker, range_id, segment_id, end)
 
 
-def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
+def drop_entry(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401 - ids are any terms
     """Return `entries` without the entry for `key`, if its `field` names the given segment."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
 
 
-def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
+def continue_after_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401 - ids are any terms
     """Return the frontend after a segment is sealed: the range's next offset is now `end`.
 
     The frontend no longer appends to that segment, and no longer has to roll it.

@@ -166,7 +166,7 @@ class Call:
         """Make the call, and return the new frontend and the reply."""
         return self.split_result(front, self.answer(front, args, effects))
 
-    def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
+    def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401 - of any call
         """Call the reference function, and return its raw result, which `split_result` takes."""
         known, given = {**self.later, **args} if self.later else args, {}
         for name, told in self._message_names:

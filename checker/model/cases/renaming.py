@@ -54,7 +54,7 @@ def real_broker_names(
 
     A broker keeps its name if no such name is found. The map is empty if no renaming is needed.
     """
-    if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004
+    if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004 - one has no order
         return {}
     found = {}
     for broker in brokers:

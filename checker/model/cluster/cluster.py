@@ -515,7 +515,7 @@ class Cluster:
         segment = segment_entry(view, segment_id)
         edge = None if segment is None else edge_of(segment)
         held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
-        return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
+        return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator] # a stored record has an offset
 
     def change_copy(self, change: Copied) -> None:
         """Apply and emit a change to a broker's copy. If `change.log` is None, the copy is gone."""

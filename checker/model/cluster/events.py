@@ -135,7 +135,7 @@ class Traced(Cluster):
     ) -> Answered:
         """Return the frontend and reply of `function(*given)`; record the call unless nested."""
         if self._depth:
-            return function(*given)  # type: ignore[no-any-return]
+            return function(*given)  # type: ignore[no-any-return] # it returns a frontend and a reply
         self._record_pending_append()
         self._depth, self._commands, self._inner = 1, [], []
         after, reply = front, ABORTED

@@ -80,7 +80,7 @@ class ClusterSearch:
                 pass
         except MemoryError:
             self.stopped_by = "memory"
-            self.parents = dict.fromkeys(range(len(self.parents)))  # type: ignore[arg-type]
+            self.parents = dict.fromkeys(range(len(self.parents)))  # type: ignore[arg-type] # frees memory; only the count is read
         return self._report()
 
     def _check_layer(self) -> bool:

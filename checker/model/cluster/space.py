@@ -116,7 +116,7 @@ class Space(ABC):
         """Build a state from the values of its components, given in the order of `names`."""
         stepper, own = self.stepper, self._own
         node = stepper.encode_state(values[own:-1])
-        return self.intern_agenda(tuple(values[:own])), node, stepper.encode_history(values[-1])  # type: ignore[arg-type]
+        return self.intern_agenda(tuple(values[:own])), node, stepper.encode_history(values[-1])  # type: ignore[arg-type] # the last value is the history
 
     def values_of(self, state: State) -> Parts:
         """Return the values of a state's components."""
@@ -135,4 +135,4 @@ class Space(ABC):
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         dones = [each for _, each in self.stepper.run_task(state[1], option.work)]
-        return [(option.work.task, dones.index(done) + 1 if option.work.is_faulty else None)]  # type: ignore[arg-type]
+        return [(option.work.task, dones.index(done) + 1 if option.work.is_faulty else None)]  # type: ignore[arg-type] # an option has its `done`

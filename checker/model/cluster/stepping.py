@@ -224,7 +224,7 @@ class _Watched(Cluster):
     def __init__(self, stepper: "Stepper", reads: Reads) -> None:
         super().__init__(stepper.setup, stepper.rules, ())
         self.watched = _Parts()
-        self.watched.reads, self.parts = reads, self.watched  # type: ignore[assignment]
+        self.watched.reads, self.parts = reads, self.watched  # type: ignore[assignment] # it is indexed like the list
 
     @property
     def incarnation(self) -> int:
@@ -293,7 +293,7 @@ class Stepper:
             held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
             around, callers = Surroundings(*held[:split]), Callers(*held[split:FIELDS])
             self._made[node] = (*held[FIELDS:], around, callers)
-        return self._made[node]  # type: ignore[no-any-return]
+        return self._made[node]  # type: ignore[no-any-return] # the cache holds several types
 
     def encode_history(self, history: History) -> Notes:
         """Encode the observer's history as a shared `Notes` object."""
@@ -304,7 +304,7 @@ class Stepper:
         if notes not in self._made:
             held = [self.values[each] for each in notes.numbers]
             self._made[notes] = unflatten_history(held, self.setup.frontends)
-        return self._made[notes]  # type: ignore[no-any-return]
+        return self._made[notes]  # type: ignore[no-any-return] # the cache holds several types
 
     def _intern_node(self, numbers: tuple[int, ...]) -> Node:
         return self._nodes.get(numbers) or self._nodes.setdefault(numbers, Node(numbers))
@@ -314,7 +314,7 @@ class Stepper:
 
     def intern_work(self, task: Task, *, is_faulty: bool = False) -> Work:
         """Return the interned `Work` for a task, with or without a fault."""
-        return self._intern(Work, task, is_faulty)  # type: ignore[no-any-return]
+        return self._intern(Work, task, is_faulty)  # type: ignore[no-any-return] # it returns the given kind
 
     def intern_verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
         """Return the shared `Verdict`, without the broken invariants that `is_skipped` accepts.
@@ -325,7 +325,7 @@ class Stepper:
         holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
         if broken and self.is_skipped:
             broken = frozenset(each for each in broken if not self.is_skipped(each, holes))
-        return self._intern(Verdict, broken, met, holes)  # type: ignore[no-any-return]
+        return self._intern(Verdict, broken, met, holes)  # type: ignore[no-any-return] # it returns the given kind
 
     def _intern(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind
         key = (kind, *given)
@@ -351,7 +351,7 @@ class Stepper:
     def _without_fault(self, work: Work) -> Work:
         """Return the `Work` that runs the same task without a fault."""
         key = (work,)
-        return self._kept.get(key) or self._kept.setdefault(key, self.intern_work(work.task))  # type: ignore[no-any-return]
+        return self._kept.get(key) or self._kept.setdefault(key, self.intern_work(work.task))  # type: ignore[no-any-return] # the cache holds several types
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
         """Run one act or message in the state `node`; return the next state and the result.
@@ -460,7 +460,7 @@ class Stepper:
         kept = [each for each in facts if type(each) is not str]
         while kept and type(kept[-1]) is Acting:
             kept.pop()
-        return self._intern(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return]
+        return self._intern(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return] # it returns the given kind
 
     # The observer
 

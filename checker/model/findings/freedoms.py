@@ -57,7 +57,7 @@ def entry_of(front: Frontend, segment_id: SegmentId) -> Segment | None:
     return metadata_of(front.view, segment_id.range_id.topic).segments.get(segment_id)
 
 
-def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401
+def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - what `original` returns
     """[RFR-35] Treat every offset counter as the known end of its range, even a guessed one."""
     return original(replace(front, guessed=frozenset[RangeId]()), *given)
 

@@ -211,7 +211,7 @@ def is_allowed_change(
 
 
 def _are_same(one: object, other: object) -> Formula:
-    return one is other if isinstance(one, bool) else equal(one, other)  # type: ignore[arg-type]
+    return one is other if isinstance(one, bool) else equal(one, other)  # type: ignore[arg-type] # what is no bool is a number
 
 
 def _is_only_retired(before: Metadata, after: Metadata, range_id: RangeId) -> bool:
@@ -252,6 +252,6 @@ def _listing_in(before: Metadata, after: Metadata, topic: TopicName) -> Listing:
         )
 
     def block(seq: int) -> Block:
-        return _block_in(before, RangeId(topic, seq))  # type: ignore[arg-type]
+        return _block_in(before, RangeId(topic, seq))  # type: ignore[arg-type] # a `Sequence` is an int
 
     return Listing(for_all_entries, for_all_blocks, block, before.topics[topic].next_range_seq)

@@ -162,7 +162,7 @@ def each_named_item(step: StepEvents, event: AnyEvent) -> Iterable[Subject]:
     return [Subject(step, event, each.range_id, each) for each in segments]
 
 
-def each_range_of_frontend(step: StepEvents, event: Any) -> Iterable[Subject]:  # noqa: ANN401
+def each_range_of_frontend(step: StepEvents, event: Any) -> Iterable[Subject]:  # noqa: ANN401 - any event of a frontend
     """Return each range in the frontend's view before or after the event, as an item to check."""
     ranges = dict.fromkeys((*ranges_in(event.before.view), *ranges_in(event.after.view)))
     return [Subject(step, event, each) for each in ranges]
@@ -276,7 +276,7 @@ def each_key_position(step: StepEvents) -> Iterator[Subject]:
         topic = batch.segment_id.range_id.topic
         listed = metadata_of(after.plane, topic).topics.get(topic)
         for record in batch.records if listed is not None else ():
-            position = after.position(record.key, listed.keyspace_size)  # type: ignore[union-attr]
+            position = after.position(record.key, listed.keyspace_size)  # type: ignore[union-attr] # without a topic the loop is empty
             yield _batch_subject(step, batch).bind({"position": position})
 
 
@@ -366,7 +366,7 @@ def _query_subject(
     front: Frontend,
     call: str,
     reply: object,
-    **args: Any,  # noqa: ANN401
+    **args: Any,  # noqa: ANN401 - the arguments of any call
 ) -> Subject:
     """Return an item to check whose event is the read-only `call` of `front`, with `reply`."""
     return Subject(step, Event("", call, args, (), reply, front, front), args.get("range"))

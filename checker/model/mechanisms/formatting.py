@@ -373,7 +373,7 @@ def _format_logs(logs: Logs) -> str:
     return _join_or(entries, "none", "; ")
 
 
-def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911
+def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911 - a case for each state
     """Describe the state of a batch; `name_of` returns a segment's short name."""
     match slot:
         case Sent(dispatch, is_again):

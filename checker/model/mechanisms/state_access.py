@@ -129,25 +129,25 @@ class SearchedState(Queries):
         """The values of the state variables before the step that led to this state."""
 
     @property
-    def plane(self) -> View:  # type: ignore[override]
-        return self.parts["control"]  # type: ignore[no-any-return]
+    def plane(self) -> View:  # type: ignore[override] # a read-only attribute
+        return self.parts["control"]  # type: ignore[no-any-return] # state variables have no types
 
     @property
-    def is_raft(self) -> bool:  # type: ignore[override]
+    def is_raft(self) -> bool:  # type: ignore[override] # a read-only attribute
         return self.layout.rules.is_raft
 
     @property
-    def rules(self) -> Rules:  # type: ignore[override]
+    def rules(self) -> Rules:  # type: ignore[override] # a read-only attribute
         return self.layout.rules
 
     @property
-    def policies(self) -> Mapping[PolicyName, TopicPolicy]:  # type: ignore[override]
+    def policies(self) -> Mapping[PolicyName, TopicPolicy]:  # type: ignore[override] # a read-only attribute
         return self.layout.policies
 
     @property
-    def gone(self) -> Container[SegmentId]:  # type: ignore[override]
+    def gone(self) -> Container[SegmentId]:  # type: ignore[override] # a read-only attribute
         """The ids of the segments that expired."""
-        return self.parts["gone"]  # type: ignore[no-any-return]
+        return self.parts["gone"]  # type: ignore[no-any-return] # state variables have no types
 
     def _copies(self, segment_id: SegmentId) -> Copies | None:
         """Return a segment's copies; None if it has none or lies beyond the scope's bound."""
@@ -160,7 +160,7 @@ class SearchedState(Queries):
             assert broker is not None, "here any broker may be the primary"
             return self.copies_by_broker(segment_id).get(broker)
         if not self.layout.places:
-            return self.parts["logs"].get(segment_id)  # type: ignore[no-any-return]
+            return self.parts["logs"].get(segment_id)  # type: ignore[no-any-return] # state variables have no types
         copies = self._copies(segment_id)
         return None if copies is None else copies.primary
 
@@ -198,7 +198,7 @@ class SearchedState(Queries):
         return [self.parts[name] for name in self.layout.frontends if name in self.parts]
 
     def reader(self) -> Frontend:
-        return self.parts["f1"]  # type: ignore[no-any-return]
+        return self.parts["f1"]  # type: ignore[no-any-return] # state variables have no types
 
     def batches(self) -> Iterable[Acknowledged]:
         """Return the unexpired acknowledged batches; after a step, only those that it added."""
@@ -248,7 +248,7 @@ class SearchedState(Queries):
 
     def delivered(self) -> Iterable[Delivered]:
         """Return the records that the consumer has received."""
-        return self.parts["consumer"].delivered  # type: ignore[no-any-return]
+        return self.parts["consumer"].delivered  # type: ignore[no-any-return] # state variables have no types
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
         """Yield the range that the consumer's cursor points into, if any, with the cursor."""

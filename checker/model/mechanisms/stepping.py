@@ -126,7 +126,7 @@ def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
         outcomes = step.rule(*[before[name] for name in step.reads])
         if len(outcomes) > 1:
             written = tuple(after[name] for name in step.writes)
-            outcomes = [next((each for each in outcomes if each.values == written), None)]  # type: ignore[list-item]
+            outcomes = [next((each for each in outcomes if each.values == written), None)]  # type: ignore[list-item] # None is handled below
         outcome = outcomes[0] if outcomes else None
         if outcome is None:
             raise ModelError(f"no outcome of step {step.name} leads to the state that is judged")

@@ -51,14 +51,14 @@ class LogSlot:
         """Return whether this state variable holds the copies of a segment."""
         return self.segment_id is None or self.segment_id == segment_id
 
-    def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
+    def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401 - a map, or one segment's copies
         """Return a segment's copies from this variable's value, or empty logs if it has none."""
         if self.segment_id is None:
             log = held.get(segment_id, Log(start))
             return Copies(log, log)
         return held or Copies(Log(start), Log(start))
 
-    def with_copies(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
+    def with_copies(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401 - a map, or one segment's copies
         """Return `held`, the value of this variable, updated with a segment's new copies.
 
         A variable that holds all segments keeps only the primary's log.

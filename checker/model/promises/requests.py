@@ -91,7 +91,7 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
             versions = versions.set(key, oldest + allowed.index(answer))
         if allowed != (None,) or answer is not None:
             is_cursor = isinstance(answer, Cursor)
-            shown = "{}.{}".format(*answer) if is_cursor else str(answer).lower()  # type: ignore[misc]
+            shown = "{}.{}".format(*answer) if is_cursor else str(answer).lower()  # type: ignore[misc] # it is a cursor here
             observer.phrases.append(f"{key[1]} of {key[0]}: {shown}")
     observer.expose(observer.name, versions=versions)
 

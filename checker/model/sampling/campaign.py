@@ -76,7 +76,7 @@ class Tally:
             total.races += each.races
             total.served += each.served
             total.costs += each.costs
-            total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var]
+            total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var] # None is taken out
         return total
 
 

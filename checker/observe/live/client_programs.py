@@ -118,7 +118,7 @@ def parse_reply(request: Fields, line: bytes) -> Fields:
     except ValueError:
         reply = None
     if not isinstance(reply, dict):
-        raise ValueError("that is not a JSON object, and logs belong on standard error")  # noqa: TRY004
+        raise ValueError("that is not a JSON object, and logs belong on standard error")  # noqa: TRY004 - bad input, not a wrong call
     # One line too many would otherwise make each reply pass for that of the next request.
     if reply.get("id") != request["id"]:
         raise ValueError(f"`id` has to be {request['id']}, as in the request")
@@ -126,7 +126,7 @@ def parse_reply(request: Fields, line: bytes) -> Fields:
         raise ValueError('`result` has to be "ok", "fail" or "unknown"')
     for name in ("error", "broker"):
         if not isinstance(reply.get(name), str | None):
-            raise ValueError(f"`{name}` has to be a string")  # noqa: TRY004
+            raise ValueError(f"`{name}` has to be a string")  # noqa: TRY004 - bad input, not a wrong call
     if reply["result"] == "ok" and reply.get("error"):
         raise ValueError('a reply with an `error` cannot have the result "ok"')
     if reply["result"] == "ok" and request["op"] == "consume":

@@ -185,7 +185,7 @@ class Connection:
                     self.close(SHUT_DOWN)
                     return
                 if (size := int.from_bytes(head)) > self._longest:
-                    raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
+                    raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301 - handled like other bad frames
                 frame = await reader.readexactly(size)
                 self._handle_frame(*frames.split_frame(frames.RESPONSE, frame))
                 self._longest = FRAME_BYTES

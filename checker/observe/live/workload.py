@@ -27,7 +27,7 @@ class Workload:
     """The producers, readers and consumer group of one run of `conform live`."""
 
     def __init__(self, client: TopicClient, seed: int, text: str, patience: float) -> None:
-        self._client, self._random, self._text = client, Random(seed), text  # noqa: S311
+        self._client, self._random, self._text = client, Random(seed), text  # noqa: S311 - it has to repeat
         self._patience = patience
         self._numbers = count(1)
         self._sent = 0

@@ -146,7 +146,7 @@ class Replay:
 
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
-    ) -> Any:  # noqa: ANN401
+    ) -> Any:  # noqa: ANN401 - whatever the log has
         """Return the logged answer to a read from a store."""
         return self._next_answer(ReadEffect(broker, segment_id, offset, max_records))
 

@@ -392,7 +392,7 @@ def parse_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
 
 
 @log_format.with_cache
-def parse_view_range(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
+def parse_view_range(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401 - a term of the log
     """Parse what a logged view says about one range: its id, its `Range` and its segments."""
     one, block, segments = term
     listed = dict([parse_row(["segments", one, each], name) for each in items(segments, name)])

@@ -56,7 +56,7 @@ class Views:
                 return
 
 
-def view_mismatches(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401
+def view_mismatches(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401 - states of a range or a topic
     """Yield a mismatch if two logged states of a range or topic cannot come from the same view."""
     if not isinstance(name, RangeId):
         if first != other:

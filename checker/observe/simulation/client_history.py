@@ -65,7 +65,7 @@ class Clients:
             happened, self._time, self._action, self._steps, self._is_final = each
             self._add_facts(happened)
 
-    def _add_facts(self, happened: Iterable[Fact]) -> None:  # noqa: C901
+    def _add_facts(self, happened: Iterable[Fact]) -> None:  # noqa: C901 - a case for each fact
         """Add the facts of one step to the history."""
         for fact in happened:
             match fact:

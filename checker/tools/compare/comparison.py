@@ -101,7 +101,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
             result.differences[at] = next(iter(shorter), each)
     if result.verdict == "same":
         result.gaps += omitted_scope_gaps(pair, scopes)
-    is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731
+    is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731 - one line, used just below
     gaps = [
         *result.gaps,
         *pair.sources.gaps({*result.probes}, is_imported),

@@ -56,7 +56,7 @@ def handle_request(request: ScreenRequest) -> Screen:
     try:
         if not link.log and subjects.is_of_target(link.open, link.case):
             # The site compiles what it imports.
-            from malachi_model.checker.tools.explorer.target_screens import screen_of_target  # noqa: PLC0415
+            from malachi_model.checker.tools.explorer.target_screens import screen_of_target  # noqa: PLC0415 - slow to import
 
             return screen_of_target(link, request)
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
@@ -345,7 +345,7 @@ def link_with_file(name: str, text: str) -> links.Link:
     if not OF_A_LOG.search(text.encode()):
         return links.Link(case=links.pack(text))
     # The site compiles what it imports, and most readers open no log.
-    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415
+    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415 - slow to import
 
     return links.Link(version=version(), log=excerpt_of_text(name, text).pack())
 

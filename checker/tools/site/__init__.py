@@ -42,8 +42,8 @@ def build(
     """
     require_site_extra()
     # These two import Sphinx.
-    from malachi_model.checker.tools.site.contents import assemble_book  # noqa: PLC0415
-    from malachi_model.checker.tools.site.generator import build_html  # noqa: PLC0415
+    from malachi_model.checker.tools.site.contents import assemble_book  # noqa: PLC0415 - imports Sphinx
+    from malachi_model.checker.tools.site.generator import build_html  # noqa: PLC0415 - imports Sphinx
 
     show = show or (lambda _: None)
     runs, found = read_runs(results), {}

@@ -139,7 +139,7 @@ def main() -> None:
             hello, reply = request, {"result": "ok"}
         else:
             reply = answer(request, connections, hello)
-        print(json.dumps({"id": request["id"], **reply}), flush=True)  # noqa: T201
+        print(json.dumps({"id": request["id"], **reply}), flush=True)  # noqa: T201 - the reply
 
 
 if __name__ == "__main__":

@@ -92,7 +92,7 @@ def main() -> None:
             timeout, reply = request["timeout"], {"result": "ok"}
         else:
             reply = answer(request, connections, timeout)
-        print(json.dumps({"id": request["id"], **reply}), flush=True)  # noqa: T201
+        print(json.dumps({"id": request["id"], **reply}), flush=True)  # noqa: T201 - the reply
 
 
 if __name__ == "__main__":
