@@ -1,7 +1,15 @@
 """Draws the free arguments of a script line: sizes of pages and batches, limits, and times.
 
-An act offers a few lines in each state. Any other value of such an argument makes sense there too,
-so a random run draws it anew, often at a boundary of the state.
+An *act* is an operation of a client, an operator or a timer. In each state it *offers* a few script
+lines with which it can begin, such as "time passes". Many other sizes or times would be valid in
+those lines too, and off-by-one bugs show only at a few of them. So a random run draws each such
+argument anew, mostly at a boundary of the current state (boundary value testing).
+
+For example, if a segment was sealed 7 ms ago, the age limit of retention often becomes 6, 7 or 8.
+
+`ARGUMENTS` has a function for each kind of argument. Each gets the dice, the current state and the
+offered words, and returns the words that replace them. A value that is listed several times in a
+`pick` is that much more likely.
 """
 
 import re
@@ -37,7 +45,10 @@ def _below_a_round_number(dice: Dice) -> int:
 
 
 def _start(dice: Dice, _now: Situation, _offered: str) -> str:
-    """Draw the first offset and segment of an old topic. A large number must not hide the other."""
+    """Draw the first offset and segment number of a topic whose earlier records have expired.
+
+    Each of the two is small in some runs, so that a bug which only the other one triggers can show.
+    """
     offset, segment = (
         _below_a_round_number(dice) if dice.flip(chance) else dice.pick((1, 2, 5))
         for chance in (0.8, 0.6)
@@ -46,7 +57,11 @@ def _start(dice: Dice, _now: Situation, _offered: str) -> str:
 
 
 def draw_positions(dice: Dice) -> list[tuple[int, int]]:
-    """Draw rising positions for the commits of a run. In each source, they pass a round offset."""
+    """Draw the rising (source, offset) positions that the consumer groups of a run commit.
+
+    The offsets in each source cross a round number, such as 9, 10, 11. That exposes a comparison
+    that depends on the number of digits or bits.
+    """
     first = _below_a_round_number(dice) if dice.flip(0.3) else 0
     positions = []
     for source in range(first, first + SOURCES):
@@ -56,18 +71,20 @@ def draw_positions(dice: Dice) -> list[tuple[int, int]]:
 
 
 def _duration(dice: Dice, now: Situation) -> int:
-    """Draw a positive time that is less than the window, equal to it, or more."""
+    """Draw a positive time below, at or above the timeout of a fence (`window`)."""
     window = now.setup.window
     near = (1, window // 2, window // 2, window - 1, window, window + 1, 2 * window, 10 * window)
     return max(1, dice.pick(near))
 
 
 def _step(dice: Dice, now: Situation, _offered: str) -> str:
+    """Draw the line that lets time pass, rarely by so much that the time needs over 32 bits."""
     step = EPOCH if dice.flip(0.05) else _duration(dice, now)
     return "time passes" if step == now.setup.window else f"time passes by {step}"
 
 
 def _jump(dice: Dice, now: Situation, _offered: str) -> str:
+    """Draw by how much a clock jumps, forward or back."""
     return str(dice.pick((-3, -1, 1, 3)) * _duration(dice, now))
 
 
@@ -91,17 +108,21 @@ def _size(dice: Dice, now: Situation, offered: str) -> str:
 
 
 def _page(dice: Dice, _now: Situation, _offered: str) -> str:
+    """Draw the size of a page."""
     return str(dice.pick(PAGE_SIZES))
 
 
 def _history_pages(dice: Dice, _now: Situation, _offered: str) -> str:
+    """Draw the size of the pages in which a range's history is read."""
     return f"is read in pages of {dice.pick(PAGE_SIZES)}"
 
 
 def _batch(dice: Dice, now: Situation, offered: str) -> str:
     """Draw the records of a produce: now and then many, and with keys for the whole keyspace."""
+    # Large batches are rare, because they make the invariants slow to check.
     if dice.flip(0.05):
         count = dice.pick(LARGE_BATCHES)
+    # The offered keys were chosen for the default keyspace, and this run has a larger one.
     elif now.setup.bits > BITS:
         count = len(offered.split())
     else:
@@ -122,10 +143,12 @@ def _token(dice: Dice, now: Situation, _offered: str) -> str:
 
 
 def _policy(dice: Dice, _now: Situation, offered: str) -> str:
+    """Draw the placement policy to which a topic is bound: at times one that is not defined."""
     return "undefined" if dice.flip(0.3) else offered
 
 
 def _unchanged(_dice: Dice, _now: Situation, offered: str) -> str:
+    """Keep the words. Their entry in `ARGUMENTS` only makes `is_offered` ignore them."""
     return offered
 
 
@@ -152,11 +175,15 @@ def with_drawn_arguments(line: str, dice: Dice, now: Situation) -> str:
     """Return a line that an act offers in the state `now`, with its free arguments drawn anew."""
     if _MERGE.search(line) and dice.flip(0.5):
         return _with_ranges_swapped(line)
+    # Each regex of `ARGUMENTS` is one group, so the group that has matched selects the function.
     return _ANY_ARGUMENT.sub(lambda it: _DRAWS[(it.lastindex or 1) - 1](dice, now, it[0]), line)
 
 
 def is_offered(line: str, now: Situation) -> bool:
-    """Return whether a line's act offers it now, apart from its free arguments and `at once`."""
+    """Return whether the act of a line could begin with that line in the state `now`.
+
+    Free arguments, the order of a merge's ranges and the suffix `at once` do not count.
+    """
     offered = ACTS[parse_task(line, is_atomic=False).name].lines(now)
     bare = _ANY_ARGUMENT.sub("", line).removesuffix(" at once")
     wanted = bare, _with_ranges_swapped(bare)

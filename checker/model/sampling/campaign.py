@@ -1,4 +1,14 @@
-"""Plays the random runs of many seeds, counts what they reach, and shrinks the first failure."""
+"""Plays the random runs of many seeds, counts what they reach, and shrinks the first failure.
+
+This is the outer loop of random testing. A seed decides a whole run, so a `Sample` of seeds can be
+played in any process, and its `Tally` can be cached. For example, one worker plays the seeds 0 to
+19 and another 20 to 39. If seed 23 fails, its tally has only that number, and `shrink_run(23)`
+later plays the run again to shorten it.
+
+A *sampler* plays the runs of one protocol. The documented protocol has known bugs, which the code
+calls *holes*. If a run has triggered a known bug that can cause its violation, the run is
+*excused*, and does not fail the check. After an edit, `experiments` tests each such excuse.
+"""
 
 import time
 from collections import Counter
@@ -35,7 +45,7 @@ TRACED = 5
 
 @dataclass(slots=True)
 class Tally:
-    """What some random runs came to."""
+    """The counts and the outcome of some random runs."""
 
     runs: int = 0
     acts: int = 0
@@ -57,7 +67,7 @@ class Tally:
     """What the runs of the target protocol have sent."""
 
     def after_experiments(self) -> "Tally":
-        """Return the tally of a sample, in which a run that is wrongly excused has failed.
+        """Return this tally, with a failure if an edit caused a violation that a known bug excused.
 
         This is no part of playing a sample, which may happen on another machine and is cached.
         """
@@ -82,13 +92,13 @@ class Tally:
 
 @dataclass(frozen=True)
 class ClusterSampler:
-    """The rules that random runs are played on, and how they are judged."""
+    """Plays and checks random runs of the documented protocol, with a set of repairs."""
 
     repairs: frozenset[str]
 
     @cached_property
     def tolerance(self) -> Tolerance:
-        """The holes that the repairs leave open, with the invariants that each may break."""
+        """The known bugs that the repairs leave, with the invariants that each may violate."""
         return tolerance_for([each.name for each in open_holes(self.repairs)], self.rules)
 
     @property
@@ -97,7 +107,11 @@ class ClusterSampler:
         return rules_with(self.repairs)
 
     def new_player(self, seed: int, script: Script) -> Player:
-        """Return the player for a seed's run; a multiple of `TRACED` gets a `TracedPlayer`."""
+        """Return the player for a seed's run.
+
+        A `TracedPlayer` also checks the invariants of single rules. It is half as fast, so only the
+        seeds that are multiples of `TRACED` get one.
+        """
         return (Player if seed % TRACED else TracedPlayer)(script, self.rules)
 
     def play(self, seed: int) -> Player:
@@ -108,11 +122,11 @@ class ClusterSampler:
         return player
 
     def new_violations(self, player: Player) -> frozenset[str]:
-        """Return the invariants that a run breaks, apart from those that its holes explain."""
+        """Return the invariants that a run violates, except those that known bugs explain."""
         return self._unexplained(player) or wrongly_excused(excused_in(player, self.tolerance))
 
     def _unexplained(self, player: Player) -> frozenset[str]:
-        """Return the invariants that a run breaks, and that none of its open holes can break."""
+        """Return the violated invariants that no known bug triggered in the run can cause."""
         hole_of, opened = self.tolerance.hole_of, player.history.holes
         return frozenset(each for each in player.broken if hole_of(each, opened) is None)
 
@@ -126,6 +140,7 @@ class ClusterSampler:
         if self._unexplained(player):
             tally.failing = seed
             return
+        # The run is kept, so that `Tally.after_experiments` can test the excuse.
         if excused := excused_in(player, self.tolerance):
             tally.excused[seed] = excused
         hole_of = partial(self.tolerance.hole_of, opened=player.history.holes)
@@ -152,7 +167,7 @@ class ClusterSampler:
 
 @dataclass(frozen=True, slots=True)
 class TargetSampler:
-    """The roles that random runs of the target protocol are played on."""
+    """Plays and checks random runs of the target protocol, with the given roles."""
 
     roles: Roles = field(default_factory=Roles)
 

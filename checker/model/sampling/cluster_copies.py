@@ -1,7 +1,12 @@
-"""Runs one step of the cluster on a copy of the rules, such as the recorded ones.
+"""Runs one step of the cluster model on another version of the rules, such as the recorded one.
 
-The acts of the cluster import the reference. So their modules are loaded a second time, and then
-import the copy. The types of states and messages are shared, so results can be compared.
+To learn whether an edit has changed a step, `cluster_watcher` runs that step on the old and on the
+new rules in one process (differential testing). For example, it runs "f1 rolls" twice from the same
+state, and compares the two `Result`s.
+
+The modules of the cluster model import the reference. So they are loaded a second time, and then
+import the copy of the rules. The types of states and messages are shared, so that results can be
+compared.
 """
 
 from collections.abc import Sequence
@@ -22,7 +27,7 @@ COPIED = (*OF_TASKS, cluster.__name__, leading.__name__, repairs.__name__, rules
 
 
 class Result(NamedTuple):
-    """All that a step does."""
+    """The effects of one step: the parts of the new state, the sent messages, and its reports."""
 
     parts: Sequence[Any] = ()
     sent: Sequence[Task] = ()
@@ -33,7 +38,7 @@ class Result(NamedTuple):
 
 
 class ClusterCopy:
-    """The acts and messages of the cluster, on one copy of the rules."""
+    """The cluster model, loaded so that it calls one copy of the rules."""
 
     def __init__(self, copy: RuleCopy, repair_names: frozenset[str]) -> None:
         self._copy = copy
@@ -64,7 +69,7 @@ class ClusterCopy:
 
 
 def _with_rank(parts: Sequence[Any], rank: RankFun) -> list[Any]:
-    """Return a state in which each frontend ranks the brokers with this function."""
+    """Return a state in which each frontend ranks brokers for placement with `rank`."""
     return [
         replace(part, options=replace(part.options, rank_fun=rank))
         if isinstance(part, Frontend) and part.options.rank_fun is not rank
@@ -74,4 +79,5 @@ def _with_rank(parts: Sequence[Any], rank: RankFun) -> list[Any]:
 
 
 def _text_of(error: Exception) -> str:
+    """Return an error's type and message in one line."""
     return f"{type(error).__name__}: {error}"

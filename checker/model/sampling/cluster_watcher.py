@@ -1,7 +1,14 @@
-"""Plays the runs near an edit of the documented protocol or of its repairs.
+"""Plays the edit-guided runs of the documented and the repaired protocol.
 
-A run is played and judged like any other. Then each of its steps is run again, from the same state
-and with the same faults, on a copy of the edited rules and on a copy of the recorded ones.
+`near_edit` chooses each run, a `Trial`, and needs to know at which of its steps the edit mattered.
+So the run is first played and checked like any other. Then each step is run again, from the same
+state and with the same faults, on the edited rules and on the recorded ones (differential testing).
+*Probes* in both versions report which edited branches a step has taken.
+
+For example, if an edit changes how a seal is recorded, step 12 may give another result than before.
+The state after step 12 is then a `Place`. A later trial replays the run up to about there, and
+*turns*: it draws the remaining steps from another seed. An *act* is an operation, such as a roll,
+and the *audit* is the final check after the faults have ended.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
@@ -35,7 +42,7 @@ NAMES: Names = {RangeId: range_name, SegmentId: segment_name}
 
 
 class History(NamedTuple):
-    """What a later run needs of the one that it leaves."""
+    """What a later trial needs in order to replay the beginning of this run."""
 
     steps: tuple[RunStep, ...] = ()
     has_differed: bool = False
@@ -56,7 +63,10 @@ class ClusterWatcher:
         self._has_hidden_effects = bool(edit.declarations())
 
     def watch(self, trial: Trial) -> Observation:
-        """Play a run, and compare its steps after the last turn. Raises ModelError as `play_as`."""
+        """Play a trial, and compare its steps after the last turn on both versions of the rules.
+
+        Raises ModelError if a rule raises.
+        """
         player, passed = self._play(trial), self._edit.taken
         taken: set[str] = set()
         places: dict[Hashable, Place] = {}
@@ -64,6 +74,7 @@ class ClusterWatcher:
         for step in player.begun or ():
             passed.clear()
             after = self._current.result_of(player.setup, step)
+            # A step that ran no edited code cannot differ, so the recorded rules need not run it.
             if self._edit.is_all_probed and not (passed or after.error):
                 continue
             before = self._recorded.result_of(player.setup, step)
@@ -92,6 +103,7 @@ class ClusterWatcher:
         return self._sampler.shrink_player(_last_seed(trial), self._play(trial))
 
     def _play(self, trial: Trial) -> Player:
+        """Play a trial on the edited rules, and keep its steps in `begun` for the comparison."""
         dice = Dice(trial.seed)
         player = self._sampler.new_player(_last_seed(trial), draw_cluster(dice))
         player.positions = draw_positions(dice)
@@ -102,11 +114,15 @@ class ClusterWatcher:
 
 
 def _last_seed(trial: Trial) -> int:
+    """Return the seed from which the last part of a trial is drawn."""
     return trial.turns[-1].seed if trial.turns else trial.seed
 
 
 def _turn(trial: Trial, player: Player) -> None:
-    """Play a trial's history up to its last turn, and draw the rest with the acts of its lead."""
+    """Replay the earlier run up to about the last turn, and draw the rest from the turn's seed.
+
+    The new steps favour the acts in the turn's `lead`, because those have reached the edit.
+    """
     turn = trial.turns[-1]
     dice = Dice(turn.seed)
     for step in trial.history.steps[: max(0, turn.at - dice.pick(STEPS_BACK))]:
@@ -117,7 +133,7 @@ def _turn(trial: Trial, player: Player) -> None:
 
 
 def _act_of(player: Player, step: Begun) -> Task:
-    """Return the task with which the act of a step has begun."""
+    """Return the first task of the act to which a step belongs, such as a message's produce."""
     if step.earlier == len(player.played):
         return step.task
     number = player.played[step.earlier].step.act
@@ -126,7 +142,7 @@ def _act_of(player: Player, step: Begun) -> Task:
 
 
 def _place_after(player: Player, step: Begun, probes: frozenset[str], *, differs: bool) -> Place:
-    """Return the place after a step; for one of the audit, that before the audit."""
+    """Return the place after a step. For a step of the audit, it is the place before the audit."""
     act = _act_of(player, step).name
     context = act, bool(step.task.fault), player.script.replicas
     at = min(step.earlier + 1, len(player.played))
@@ -149,7 +165,10 @@ def _difference(player: Player, step: Begun, before: Result, after: Result) -> D
 def _differing_lines(
     names: Sequence[str], before: Result, after: Result
 ) -> Iterator[tuple[str, str]]:
-    """Yield pairs of lines. Messages and reports are shown only if nothing plainer differs."""
+    """Yield each difference of two results as a pair of lines, for before and after the edit.
+
+    Sent messages and reported facts are shown only if the descriptions and the states are equal.
+    """
     old, new = _story_of(before), _story_of(after)
     if old != new or after.error:
         yield old, new
@@ -166,10 +185,12 @@ def _differing_lines(
 
 
 def _story_of(result: Result) -> str:
+    """Return the phrases that describe a step, or the reason why it could not run."""
     if result.error:
         return f"these rules cannot run the step ({result.error})"
     return "; ".join(each for each in result.facts if isinstance(each, str)) or "nothing to report"
 
 
 def _cut(line: str) -> str:
+    """Shorten a line to `WIDTH` characters."""
     return line if len(line) <= WIDTH else f"{line[:WIDTH]} ..."

@@ -4,6 +4,10 @@ A role is a pure function, so the recorded version can be given the same state a
 The messages that only the edited version sends are the step's *novel* messages. For example, if an
 edited coordinator seals a segment without fencing it, its `RecordSeal` is novel.
 
+This is differential testing of single steps. The *recorded* roles are the last accepted version.
+*Probes* in the edited code report which of its branches a step has taken. A message's *guarantee*
+is what must be true of the cluster when the message is sent, and the proof relies on it.
+
 Each novel message is checked against its guarantee at once, because a guarantee may become true
 later. A false guarantee is not yet harm, but it is the best hint of where harm may be.
 """
@@ -34,6 +38,7 @@ class Compared(NamedTuple):
     recorded: Result
     current: Result
     taken: frozenset[str]
+    """The probes that the step has passed."""
     differs: bool
     novel: tuple[MessageId, ...] = ()
     is_suspect: bool = False
@@ -57,11 +62,18 @@ class Versions:
         return self.beside_the_recorded(node, event, current) if self.may_differ() else None
 
     def may_differ(self) -> bool:
-        """Whether the edit can have had a part in the step that the probed roles took last."""
+        """Return whether the last step may have run edited code.
+
+        That is so if it passed a probe, or if the edit has a part without probes, such as a
+        constant.
+        """
         return bool(self.edit.taken) or not self.edit.is_all_probed
 
     def beside_the_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
-        """Compare a step that the edited role has just taken."""
+        """Take a step on the recorded role, and compare it with the edited role's result.
+
+        Return None if that result, `current`, is the same and no probe was passed.
+        """
         taken = self.edit.taken
         recorded = result_of(self._recorded.step, node, event)
         differs = recorded != current
@@ -102,12 +114,14 @@ class ComparingPlayer(Player):
         self.start, self._history = float("inf"), None
 
     def _watch(self, played: Played) -> None:
+        """Compare the step that was just played with the recorded roles, and note the result."""
         if played.node is None:
             return
         self._follow_history(played)
         index, step, versions = len(self.played) - 1, played.step, self.versions
         if step is None:
             return
+        # This step replays the beginning of an earlier run, in which it was compared already.
         if index < self.start:
             if versions.may_differ():
                 self.edited_before.append(index)
@@ -122,6 +136,7 @@ class ComparingPlayer(Player):
             any(map(self._is_false, played.sent))
 
     def _with_messages(self, found: Compared, played: Played) -> Compared:
+        """Add a step's novel messages to its comparison, and check their guarantees."""
         if not found.differs:
             return found
         self.has_differed = True
@@ -133,6 +148,7 @@ class ComparingPlayer(Player):
         return found._replace(novel=tuple(sent.id for sent in novel), is_suspect=is_suspect)
 
     def _follow_history(self, played: Played) -> None:
+        """Add a step to the history variables against which guarantees are checked."""
         try:
             if self._history is not None:
                 self._history.observe(played)
@@ -140,7 +156,7 @@ class ComparingPlayer(Player):
             self._give_up_guarantees(error)
 
     def _is_false(self, sent: Envelope) -> bool:
-        """Check the guarantee of a message, and keep the first false one of the run."""
+        """Return whether a message violates its guarantee, and note the run's first violation."""
         if self._history is None:
             return False
         try:
@@ -152,6 +168,7 @@ class ComparingPlayer(Player):
         return complaint is not None
 
     def _give_up_guarantees(self, error: Exception) -> None:
+        """Stop checking guarantees in this run, and note the error as the reason."""
         self._history = None
         complaint = f"the guarantees cannot be evaluated: {error!r}"
         self.false_guarantee = self.false_guarantee or complaint
@@ -163,4 +180,5 @@ def affected_roles(edit: RuleEdit) -> set[str]:
 
 
 def _roles_in(rules: RuleCopy) -> Roles:
+    """Return the step functions of the four roles in one version of the rules."""
     return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})

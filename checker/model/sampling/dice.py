@@ -1,4 +1,10 @@
-"""The random generator of all random runs."""
+"""The random generator of the cluster model's runs.
+
+A reported seed has to give the same run on every machine. Python guarantees that only for
+`random()`, and may change methods such as `choice` between releases. So `pick` and `flip` are built
+on `random()` alone. For example, `Dice(7).pick((1, 1, 2))` is the same everywhere, and over many
+seeds it gives 1 twice as often as 2.
+"""
 
 from collections.abc import Sequence
 from random import Random

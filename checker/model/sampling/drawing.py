@@ -1,7 +1,19 @@
 """Draws a run from a seed: its cluster, its few kinds of acts and faults, and then each step.
 
-Each run leaves out most kinds, so that the others meet often (swarm testing). No start is picked
-for a known bug: every run begins with an empty cluster, or with a topic whose records have expired.
+Most bugs need a few particular operations and faults to meet, which seldom happens if every run has
+all kinds of them. So each run leaves out most kinds (swarm testing). For example, one seed may
+choose only produces, rolls and failovers, and lose only fences. Its run then has many failovers
+that race with a roll. No start is picked for a known bug: every run begins with an empty cluster,
+or with a topic whose records have expired.
+
+An *act* is an operation of a client, an operator or a timer, and begins with a script line such as
+"f1 rolls". In a line, `F` stands for any frontend, `at once` makes the act and its messages one
+step, and `in vain` marks a request that has to be refused. A *head* is an active segment. The
+*audit* is the final check, after the faults have ended.
+
+A value that is listed several times in a `pick` is that much more likely. The weights and
+probabilities are heuristics: they decide how soon a bug is found, and never whether a run is
+correct.
 
 These values are fixed, each for a reason:
 
@@ -124,10 +136,11 @@ class Mix(NamedTuple):
 
 
 def draw_cluster(dice: Dice) -> Script:
-    """Draw the settings of a cluster."""
+    """Draw the settings of a cluster, mostly a small one, in which acts meet more often."""
     replicas = dice.pick((1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 4, 5))
     brokers = replicas + dice.pick((0, 1, 1, 2, 3) if replicas > 1 else (0, 1, 1, 2))
     domains = dice.pick((replicas, *range(1, replicas + 1)))
+    # Racks spread the replicas of a segment, so they matter little if it has only one.
     racks = _draw_racks(dice, brokers, domains) if dice.flip(0.05 if replicas == 1 else 0.2) else []
     window = dice.pick(WINDOWS)
     return Script(
@@ -142,6 +155,7 @@ def draw_cluster(dice: Dice) -> Script:
         messages="apart",
         unreliable=UNRELIABLE,
         window=window,
+        # The clock's steps lie on both sides of the timeout.
         tick=dice.pick((0, 1, window // 2, window - 1, window + 1)),
         bits=dice.pick((1, 2, 2, 2, 2, 2, 3, 3)),
         domains=domains if racks else 0,
@@ -158,18 +172,22 @@ def _draw_racks(dice: Dice, brokers: int, least: int) -> list[str]:
 
 def draw_mix(dice: Dice, script: Script) -> Mix:
     """Draw the kinds of acts and faults of a run, and their rates."""
+    # Even a usual kind is missing in some runs, because it may hide a bug: a refresh, for example,
+    # repairs a stale view.
     kinds = [kind for kind, weight in USUAL.items() if dice.flip(0.85) for _ in range(weight)]
     choices = [*kinds_of_acts(), "topic", "commit", "expire", "reshape"]
     if script.replicas > 1:
         choices += OF_REPLICAS * 2
     if script.racks:
         choices += ["membership"] * 6 + ["commit"] * 3
+    # These few kinds are the run's speciality, and are more often hit by faults.
     own = [dice.pick(choices) for _ in range(dice.pick((1, 2, 2, 3, 3, 5)))]
     if "heal" in own:
         own.append("stop")  # there is little to heal without it
     kinds += [kind for kind in own for _ in range(dice.pick((2, 3, 5)))]
     acts = []
     for kind in dict.fromkeys(kinds):
+        # Within a kind, the basic acts, which the exhaustive search tries too, are favoured.
         weighted = [each for each in acts_of(kind) for _ in range(3 if each.is_searched else 1)]
         acts += [dice.pick(weighted) for _ in range(2 * kinds.count(kind))]
     troubled = frozenset(it for it in dict.fromkeys(kinds) if dice.flip(0.7 if it in own else 0.5))
@@ -200,7 +218,7 @@ def with_theme(mix: Mix, theme: Theme) -> Mix:
 
 
 class Drawer:
-    """Draws the steps of one run, and lets a player run each at once."""
+    """Draws the steps of one run. A player runs each step before the next one is drawn."""
 
     def __init__(self, dice: Dice, player: Player) -> None:
         mix, theme = draw_mix(dice, player.script), dice.pick(THEMES)
@@ -215,14 +233,16 @@ class Drawer:
         self._due: list[tuple[int, int, bool]] = []
         """For each message under way: its act, the time of its arrival, and whether it waits."""
         self._suspects: list[str] = []
+        """The frontends that a fault or a delay has just hit, at which clients read next."""
 
     def play(self) -> None:
-        """Play the run to the end of its audit, or to its first violation."""
+        """Play the whole run, up to the end of its audit or to its first violation."""
         dice, player = self._dice, self._player
         is_sleepy = self._theme is Theme.SLEEPING_FRONTENDS
         has_two_topics = self._theme in {Theme.TWO_TOPICS, Theme.BUSY_FRONTEND}
         if has_two_topics or (is_sleepy and dice.flip(0.3)):
             self._begin_act("f1 creates u at once")
+        # Some topics begin at a large offset, as if their earlier records had expired.
         while dice.flip(0.4):
             self._run_at_once("begin_at")
         if player.script.racks and dice.flip(0.6):
@@ -242,11 +262,13 @@ class Drawer:
     def go_on(self, favoured: Sequence[Act]) -> None:
         """Draw another end for a run of which the player has played the first steps.
 
-        Beside its own mix, it repeats the `favoured` acts and some that have led to this state.
+        The edit-guided runs use this. Beside its own mix, the new end repeats the `favoured` acts,
+        which have reached the edit, and some of the acts that have led to this state.
         """
         dice, player, mix = self._dice, self._player, self._mix
         lines = [each.step.line for each in player.played if each.step.line]
         self._acts = [ACTS[parse_task(line, is_atomic=False).name] for line in lines]
+        # The messages that are still in flight get new times of arrival.
         for message in player.messages:
             delay = dice.pick(DELAYS) if dice.flip(0.5) else 0
             self._due.append((parse_step(message.words).act, delay, delay > 0))
@@ -305,6 +327,8 @@ class Drawer:
         for _ in range(count):
             acting = name or self._draw_frontend()
             line = self._draw_line()
+            # A refresh first keeps the run from ending early at a known bug that needs a stale
+            # view.
             if not name and "F " in line and dice.flip(mix.care_rate):
                 self._catch_up(acting)
             self._begin_act(line, acting)
@@ -359,10 +383,11 @@ class Drawer:
     # Sleep
 
     def _play_a_sleep(self, *, is_careful: bool) -> None:
-        """Give all frontends but one some state, let that one make changes, and wake the others.
+        """Let all frontends but one stay idle while that one makes changes, and then wake them.
 
-        A careful run deletes no topic and no last segment, and no frontend writes before it has
-        refreshed. With the documented rules, each of these mostly ends a run at a known hole.
+        The idle frontends then act on outdated state. A careful run deletes no topic and no last
+        segment, and no frontend writes before it has refreshed. With the documented rules, each of
+        these mostly ends a run at a known bug.
         """
         dice, player, names = self._dice, self._player, self._player.setup.frontends
         awake = dice.pick(names)
@@ -383,7 +408,7 @@ class Drawer:
             self._wake(name, awake, is_careful=is_careful)
 
     def _make_changes(self, name: str, changes: Iterable[Sequence[str]]) -> None:
-        """Let a frontend catch up, and then run the acts of each change without faults."""
+        """Let a frontend refresh, and then run each change, a list of acts, without faults."""
         self._catch_up(name)
         for each in chain.from_iterable(changes):
             self._run_at_once(each, name)
@@ -397,7 +422,10 @@ class Drawer:
                 self._begin_act(f"F drops {segment_name(one)} at once", name)
 
     def _fall_asleep(self, name: str, *, is_careful: bool) -> None:
-        """Give a frontend state. Its last act often meets a fault, or ends only after the sleep."""
+        """Let a frontend build up state of its own before it becomes idle.
+
+        Its last act often meets a fault, or ends only after the sleep.
+        """
         dice, usual = self._dice, self._mix
         if is_careful or dice.flip(0.7):
             self._run_at_once("refresh", name)
@@ -414,7 +442,10 @@ class Drawer:
         self._mix = usual
 
     def _wake(self, name: str, awake: str, *, is_careful: bool) -> None:
-        """Let a frontend go on after a sleep, mostly with a timer that uses its state."""
+        """Let an idle frontend act again, mostly beginning with a timer that uses its old state.
+
+        A consumer then reads alternately from it and from the up-to-date frontend `awake`.
+        """
         dice, front = self._dice, self._player.frontend(name)
         timers = ["refresh", "refresh", "refresh", "refresh_view", "recover"]
         timers += ["send_fences"] * 4 if front.rolling else ()
@@ -428,7 +459,7 @@ class Drawer:
         self._play_acts(dice.pick((0, 0, 1, 2)), name)
 
     def _catch_up(self, name: str) -> None:
-        """Let a frontend refresh, if it has missed a change."""
+        """Let a frontend refresh its view, if it has missed a change."""
         if self._player.is_behind(name):
             self._run_at_once("refresh", name)
 
@@ -457,11 +488,13 @@ class Drawer:
         """Draw the line of an act of the mix that can begin now; empty if none is found."""
         dice, mix = self._dice, self._mix
         for _ in range(0 if self._player.broken else TRIES):
+            # While nothing is stored, half of the acts are produces: there is nothing to lose yet.
             is_usual = self._player.disks or dice.flip(0.5)
             act = dice.pick(mix.acts if is_usual else acts_of("produce"))
             if self._due and dice.flip(0.25):  # an act races best with its like
                 act = self._acts[dice.pick(self._due)[0] - 1]
             line = self._line_of(act)
+            # Such a line is only one step, or is refused, so most of them are drawn again.
             if line.endswith((" at once", " in vain")):
                 if dice.flip(0.3):
                     return line
@@ -485,7 +518,7 @@ class Drawer:
     # Messages
 
     def _deliver_all_messages(self) -> None:
-        """Let the messages under way arrive, each in its turn."""
+        """Deliver all messages in flight, in the order of their times of arrival."""
         while self._due and not self._player.broken:
             self._time = min(time for _, time, _ in self._due)
             self._deliver_due_messages()
@@ -497,6 +530,7 @@ class Drawer:
         ):
             at = self._dice.pick(due)
             act, _, is_late = self._due.pop(at)
+            # A step names its message by its position among those of the same act.
             self._run_step(RunStep(act, "", 1 + sum(each == act for each, _, _ in self._due[:at])))
             if is_late:
                 self._suspects.append(self._player.name)
@@ -506,6 +540,7 @@ class Drawer:
         """Run a step, and decide when each message that it has sent arrives."""
         dice, mix, player = self._dice, self._mix, self._player
         act = self._acts[step.act - 1]
+        # Faults concentrate on a few kinds of acts, so that the others can build up state.
         share = 1 if act.kind in mix.troubled else 0.1
         fault_rate, delay_rate = share * mix.fault_rate, share * mix.delay_rate
         if self._theme is Theme.BUSY_FRONTEND and act.kind == "refresh":
@@ -513,6 +548,7 @@ class Drawer:
         player.play(step, lambda kind: kind in mix.faults and dice.flip(fault_rate))
         if player.played[-1].step.faults:
             self._suspects.append(player.name)
+        # No act waits for a `late` message, such as a duplicate, so most of those are delayed.
         for rate in [delay_rate] * len(player.following) + [0.7] * len(player.late):
             delay = dice.pick(DELAYS) if dice.flip(rate) else 0
             self._due.append((step.act, self._time + delay, delay > 0))

@@ -5,6 +5,8 @@ that adds a limit of 8,192 would never meet it there. Nobody tells the checker w
 limits, so edit-guided runs try it as each thing that it could be: the bytes of a record or of a
 batch, the records of a batch or of a page, and a count of requests, ticks or milliseconds.
 
+This is boundary value testing, with the constants of the edit as a fuzzer's dictionary.
+
 The limit itself is left alone. A smaller one would be cheaper to reach, but a counterexample with
 it would not be a run of the edited design.
 """
@@ -42,9 +44,10 @@ class Sizes:
         self.numbers = sorted({*numbers, *(value for value in drawn if value > 1)})
 
     def near(self, dice: Random, most: int, least: int = 1) -> int | None:
-        """Draw a value at one of the numbers between two bounds, or return None if there is none.
+        """Draw a value near one of the edit's numbers that lie between `least` and `most`.
 
-        It is mostly just above the number, because that is where a limit begins to act.
+        It is mostly just above the number, because that is where a limit begins to act. Return None
+        if no number is in that range.
         """
         fitting = [number for number in self.numbers if least <= number < most]
         if not fitting:
@@ -56,6 +59,7 @@ class Sizes:
     def count(self, dice: Random, most: int = LONGEST_SERIES) -> int | None:
         """Draw how often to repeat something, or return None if the usual count should do."""
         count = self.near(dice, most)
+        # A count above `CHEAP_COUNT` is kept with a probability that falls as its cost grows.
         return count if count is not None and dice.random() * count < CHEAP_COUNT else None
 
     def roomy(self, layout: Layout) -> Layout:
@@ -81,6 +85,7 @@ class SizedContents(Contents):
         if dice.random() >= self._large_records:
             return plain
         size = self._sizes.near(dice, LARGEST_RECORD, SMALLEST_RECORD) or 0
+        # This record's share of the size, rounded up, less the bytes that it already has.
         lacking = -(-size // self._records_to_a_limit) - encoded_size(plain)
         if lacking <= 0 or self._padding + lacking > MOST_PADDING:
             return plain

@@ -1,14 +1,18 @@
-"""Decides by experiment whether a known hole is really the cause of a run's violations.
+"""Decides by experiment whether a known bug is really the cause of a run's violations.
 
-The detectors of holes watch the rules that are being checked. So a new bug can trigger a detector,
-or do its harm in a run in which a hole happens to be open. While the rules are the recorded ones,
-the detectors are believed. After an edit, each run that they excuse is played again:
+A known bug, which the code calls a *hole*, has a detector that notices when a run triggers it. The
+violations that this bug can cause are then *excused*. But a new bug can trigger a detector too, or
+do its harm in a run that also has a known bug. For example, an edit may lose a record in a run in
+which a known bug could have lost one.
 
-1. On the recorded rules. If these break the same invariant, the violation is known. If they break
-   none, not even with more reads, the edit has done the harm.
+While the rules are the recorded ones (the last accepted version), the detectors are believed. After
+an edit, each excused run is played again, as a control experiment:
+
+1. On the recorded rules. If these violate the same invariant, the violation is known. If they
+   violate none, not even with more reads, the edit has done the harm.
 2. If that tells nothing, as when the recorded rules send other messages, with the repairs of the
-   hole. The violation is known if it goes away. This is the weaker test, because a repair can also
-   hide a new bug.
+   known bug. The violation is known if it goes away. This is the weaker test, because a repair can
+   also hide a new bug.
 """
 
 from dataclasses import replace
@@ -46,7 +50,7 @@ class Excused(NamedTuple):
 
 
 def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
-    """Return what the known holes excuse in a finished run, or None if that is nothing."""
+    """Return the violations of a finished run that known bugs excuse, or None if there are none."""
     by_harm = {each: tolerance.holes_of(each, player.history.holes) for each in player.broken}
     harms = frozenset(name for name, holes in by_harm.items() if holes)
     if not (harms or player.doubted):
@@ -56,16 +60,19 @@ def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
 
 
 def wrongly_excused(excused: Excused | None) -> frozenset[str]:
-    """Return the excused invariants that an edit of the rules has broken, and no known hole."""
+    """Return the excused invariants whose violation is really caused by an edit of the rules."""
     if excused is None or not are_rules_edited():
         return frozenset()
     before = replay_on_recorded_rules(excused.replay)
+    # The recorded rules do the same harm, so it is not new.
     if before is not None and before.broken & excused.harms:
         return frozenset()
+    # The recorded rules could not play this run to its end, so the replay tells nothing.
     if before is None or before.broken or not before.is_same_run:
         return _surviving_the_repairs(excused)
     if not (new := excused.harms | (excused.doubted - before.doubted)):
         return frozenset()
+    # The recorded rules pass, but perhaps only because no read happened to show the harm.
     script = _with_more_reads(excused.replay.script)
     further = replay_on_recorded_rules(excused.replay._replace(script=script))
     if further is None or further.broken:
@@ -91,7 +98,7 @@ def _with_more_reads(script: Script) -> Script:
 
 
 def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozenset[str]:
-    """Play the one run of a scope, and return the invariants that it is wrongly excused for."""
+    """Play a script with fixed steps, and return its wrongly excused invariants."""
     if not (tolerance.holes and are_rules_edited()):
         return frozenset()
     # A broken rule ends the traced run. With `--without`, the run goes on as the other one does.
@@ -100,10 +107,10 @@ def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozense
 
 
 def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
-    """Return the harms that a run does even with the repairs of its holes.
+    """Return the violations that remain when a run is replayed with its known bugs repaired.
 
-    The repaired run may meet other holes. Their repairs are then added too. It may also send other
-    messages; a harm that it does with no hole open is a violation all the same.
+    The repaired run may trigger other known bugs, whose repairs are then added too. It may also
+    send other messages. A violation in a run that triggers no known bug counts all the same.
     """
     repairs, holes, harms = excused.replay.repairs, excused.holes, excused.harms
     while harms:
@@ -113,4 +120,5 @@ def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
         repairs = frozenset(with_dependencies([*repairs, *needed]))
         player = excused.replay._replace(repairs=repairs, is_traced=False).play()
         holes, harms = player.history.holes, harms & player.broken
+    # If a known bug is still triggered, it may be the cause, so nothing is blamed on the edit.
     return frozenset() if holes else harms

@@ -64,6 +64,7 @@ class Fate(Enum):
 
 # The weights of the three fates, in the order of `Fate`.
 FATES_OF_THE_STEP = (3, 5, 2)  # a held message meets the most states that its sender has not seen
+# Half of the time the older messages arrive, so that the rest of the cluster makes progress.
 FATES_OF_OLDER = (2, 1, 1)
 
 SPLIT_FATES = 0.25  # each message of the step gets its own fate, so that replicas come to differ
@@ -94,7 +95,11 @@ FORGET_REQUESTS = 0.5  # a frontend that still waits would close a segment for a
 
 
 class FollowUp:
-    """Draws one follow-up of the last step that a player has taken, and plays it."""
+    """Draws one follow-up of the last step that a player has taken, and plays it.
+
+    That step ran edited code, and is called *the step* below. Its *novel* messages are those that
+    the recorded roles would not have sent. The follow-up *aims* at them: they get the worst fates.
+    """
 
     def __init__(self, dice: Dice, player: ComparingPlayer, mix: Mix, sizes: Sizes) -> None:
         self.dice, self.player, self.mix, self.sizes = dice, player, mix, sizes
@@ -115,7 +120,11 @@ class FollowUp:
         """The fate of each kind of later message, and the one receiver to which it is limited."""
 
     def play(self, undone: Sequence[Action]) -> None:
-        """Play the follow-up, in a run that lacks some `undone` steps. Raises BreachError."""
+        """Play the four stages of the follow-up. Raises BreachError if an invariant is violated.
+
+        If the run was rewound, `undone` has the actions that were taken back, and is otherwise
+        empty.
+        """
         dice = self.dice
         self._choose_first_fates()
         self._flow()
@@ -133,6 +142,7 @@ class FollowUp:
             self._ask(dice.choice((self.workload.read_of_the_end(), "consume")), may_stall=False)
 
     def _play_events(self, number: int) -> None:
+        """Play `number` events, each drawn from the requests, timers and faults below."""
         # About half of the events are requests, and a quarter are faults.
         weights: dict[Callable[[], None], float] = {
             self._write: 3,
@@ -170,12 +180,15 @@ class FollowUp:
         return (compared and compared.novel) or [sent.id for sent in self._step.sent]
 
     def _draw_fate(self, weights: Sequence[int]) -> Fate:
+        """Draw a fate, with weights in the order of `Fate`."""
         return self.dice.choices(list(Fate), weights)[0]
 
     def _choose_first_fates(self) -> None:
+        """Give a fate to each message that is in flight when the follow-up begins."""
         is_split, older = self.dice.chance(SPLIT_FATES), self._draw_fate(FATES_OF_OLDER)
         siblings = {sent.id for sent in self._step.sent}
         for message_id in [*self.network.in_flight]:
+            # The step's other messages arrive, so that its novel ones fall behind them.
             if message_id not in self._aimed:
                 self._meet(message_id, Fate.DELIVERED if message_id in siblings else older)
             elif is_split:
@@ -184,6 +197,7 @@ class FollowUp:
                 self._meet(message_id, self._aimed_fate)
 
     def _meet(self, message_id: MessageId, fate: Fate) -> None:
+        """Apply a fate: drop the message, hold it until `_release`, or queue it for `_flow`."""
         if fate is Fate.LOST:
             self._do(Drop(message_id))
         else:
@@ -211,6 +225,10 @@ class FollowUp:
         )
 
     def _later_fate(self, message_id: MessageId) -> Fate:
+        """Return the fate of a message that the follow-up does not aim at.
+
+        The fate is drawn once for each kind of message, so that a retry meets the same trouble.
+        """
         dice, nodes, kind = self.dice, self.network.nodes, message_id.kind
         if message_id.sender not in nodes or message_id.to not in nodes:
             return Fate.DELIVERED  # to keep a request from its frontend would only waste an event
@@ -264,7 +282,7 @@ class FollowUp:
             self._flow()
 
     def _bring_stale_news(self) -> None:
-        """Take a node's knowledge back to an earlier time, and let it act on that at a tick."""
+        """Deliver old messages to a node again, and let it act on them at a tick."""
         node = self.dice.choice(self._involved() or self.layout.coordinators)
         for arrival in draw_stale_news(self.dice, self.player.played, node):
             self._do(once_more(arrival))
@@ -273,7 +291,7 @@ class FollowUp:
     # Requests.
 
     def _next_request(self) -> RequestId:
-        """Return the next request of a client that waits for no reply, often of a new client."""
+        """Return the id for a new request, of a client that waits for no reply or of a new one."""
         calls = self.player.truth.calls
         for number in count(self.dice.choice((1, 1 + len(calls)))):
             request = self.player.next_request(f"p{number}")
@@ -283,7 +301,10 @@ class FollowUp:
         return request
 
     def _ask(self, wanted: Operation | str, *, may_stall: bool = True) -> None:
-        """Let a client ask for an operation, or for one of a kind."""
+        """Let a client send a request: the given operation, or a drawn one of the named kind.
+
+        With `may_stall`, the request sometimes stops half done, because its messages are held.
+        """
         dice, request = self.dice, self._next_request()
         if isinstance(wanted, str):
             wanted = self.workload.of_kind(wanted, request, dice.choice(self.mix.names))
@@ -296,18 +317,22 @@ class FollowUp:
             self._flow()
 
     def _write(self) -> None:
+        """Produce records, sometimes after rolling every active segment."""
         if self.dice.chance(WRITE_TO_NEW_SEGMENTS):
             for segment in [each for each in self.player.truth.listed() if each.seal is None]:
                 self._ask(Roll(segment.id.range_id), may_stall=False)
         self._ask(self.dice.choice(("produce", "produce", "keys")))
 
     def _read(self) -> None:
+        """Let a consumer read."""
         self._ask(self.dice.choice((self.workload.read_of_the_end(), "consume", "follow")))
 
     def _any_kind(self) -> str:
+        """Draw one of the kinds of requests that this cluster supports."""
         return self.dice.choice(kinds_for(self.layout, KINDS))
 
     def _ask_for_anything(self) -> None:
+        """Send a request of any kind."""
         self._ask(self._any_kind())
 
     def _change_a_range(self) -> None:
@@ -323,7 +348,7 @@ class FollowUp:
         self._ask(self.dice.choice(commands) if commands else "topic")
 
     def _operation_of_the_step(self) -> Operation | None:
-        """Return what the request that the step serves has asked for, or else the latest one."""
+        """Return the client's operation that the step serves, or else the latest operation."""
         truth, request = self.player.truth, getattr(self._step.message, "request", None)
         served = truth.calls.get(truth.origin_of(request)) if request else None
         call = served or next(reversed([*truth.calls.values()]), None)
@@ -342,13 +367,13 @@ class FollowUp:
         self._ask(self._cause or self._any_kind())
 
     def _count(self, usual: Sequence[int]) -> int:
-        """Draw how often to repeat something."""
+        """Draw a number of repetitions: one near a number in the edit, or one of `usual`."""
         dice = self.dice
         from_edit = self.sizes.count(dice) if dice.chance(COUNT_FROM_THE_EDIT) else None
         return from_edit or dice.choice(usual)
 
     def _ask_in_series(self) -> None:
-        """Ask for the same many times, to get past what a node keeps only the last few of."""
+        """Send many similar requests, to overflow a table that keeps only the last few."""
         dice = self.dice
         kinds = dice.choice((["produce"], ["produce"], ["produce", "roll"], [self._any_kind()]))
         for _ in range(self._count(USUAL_SERIES)):
@@ -358,9 +383,11 @@ class FollowUp:
     # Timers.
 
     def _suspects(self) -> frozenset[Broker]:
+        """Return the brokers that a correct failure detector would suspect: the stopped ones."""
         return frozenset(self.layout.brokers) & self.network.stopped
 
     def _round(self, nodes: Iterable[Address], suspects: frozenset[Broker]) -> None:
+        """Let time pass, fire the timers of some nodes, and deliver the resulting messages."""
         self._do(Elapse(ROUND_MS))
         for node in nodes:
             if node not in self.network.stopped:
@@ -368,6 +395,7 @@ class FollowUp:
         self._flow()
 
     def _control_plane(self) -> list[Address]:
+        """Return one coordinator, the step's own if it has one, and the vnodes."""
         return [self._one_of(self.layout.coordinators), *sorted(self.layout.settings.tokens)]
 
     def _tick(self) -> None:
@@ -408,7 +436,11 @@ class FollowUp:
         return next((node for node in nodes if node == self._step.node), nodes[0])
 
     def _victim(self) -> Address:
-        """Draw a node that is involved in the step, or any broker: it may have a needed copy."""
+        """Draw the node for a fault: one involved in the step, or any broker.
+
+        Any broker may have a copy that is needed. An edit may even rely on a disk that is in no
+        replica set, so such disks get a share too.
+        """
         dice, unlisted = self.dice, self.victims.unlisted()
         if unlisted and dice.chance(AT_AN_UNLISTED_DISK):
             return dice.choice(unlisted)
@@ -417,7 +449,10 @@ class FollowUp:
         return dice.choice((own, involved, anywhere, anywhere))
 
     def _fault(self, node: Address | None = None) -> None:
-        """Let a node restart, or let a broker have a loss that the guarantees cover."""
+        """Restart a node, or let a broker lose its disk, lose a copy or die.
+
+        A loss happens only if the protocol's guarantees cover it. Otherwise the broker restarts.
+        """
         node, victims = node or self._victim(), self.victims
         fault: Action | None = None
         if node in self.layout.brokers:
@@ -446,6 +481,10 @@ class FollowUp:
     # The end.
 
     def _demand_idle_healing(self) -> None:
+        """End the faults, and check liveness: the cluster has to heal without new requests.
+
+        Only one coordinator keeps running, because a second could do the work of one that is stuck.
+        """
         dice, network, layout = self.dice, self.network, self.layout
         self.player.stop_comparing()
         for node in sorted(network.stopped - network.dead):

@@ -1,5 +1,9 @@
 """Plays the runs of the target that `near_edit` has chosen.
 
+This is the executing half of a directed fuzzer. `near_edit` keeps *places*, which are states of
+earlier runs in which edited code ran, and chooses *trials*. For example, a trial may say: replay
+the first 80 steps of seed 5, and draw the rest from seed 912. That switch is called a *turn*.
+
 A trial is one of four things: the random run of a new seed, the scripted run of a seeded defect, a
 long random continuation from a place of an earlier run, or a series of short `follow_ups` from it.
 
@@ -78,6 +82,7 @@ class GuidedRuns:
         return [GuidedRun(player, run.script)]
 
     def _play_seed(self, seed: int, roles: Roles) -> GuidedRun:
+        """Play the random run of a new seed, with sizes around the numbers in the edit."""
         dice, layout, mix = draw_run(seed)
         if dice.chance(ROOMY_SEGMENTS):
             layout = Sizes(self._numbers, layout).roomy(layout)
@@ -89,6 +94,7 @@ class GuidedRuns:
         return GuidedRun(player, drawer.script)
 
     def _play_arranged(self, arrangement: Arrangement, roles: Roles) -> GuidedRun:
+        """Play the scripted run of a seeded defect on the edited roles, without that defect."""
         script = arrangement.script_for_harm(roles)
         player = ComparingPlayer(arrangement.layout, self._versions, roles)
         return GuidedRun(player, play_script_on(player, script).script)
@@ -101,6 +107,10 @@ class GuidedRuns:
         actions: Sequence[Action],
         undone: Sequence[Action],
     ) -> Iterator[GuidedRun]:
+        """Replay `actions` once, and yield follow-ups that each continue a copy of that state.
+
+        `undone` has the actions that a rewind took back. The series ends at the first violation.
+        """
         layout = base.network.layout
         with playing(base, "the beginning of an edit-guided run"):
             for action in actions:
@@ -123,17 +133,22 @@ class GuidedRuns:
                 return
 
     def _draw_mix(self, trial: Trial, dice: Dice, layout: Layout) -> Mix:
+        """Draw the rates of requests and faults, mostly with the focus of the trial's seed."""
         # The focus of a seed's run is its first draw.
         focus = (Dice(trial.seed) if dice.chance(SAME_FOCUS) else dice).choice(FOCUSES)
         return self._guided(dice, draw_mix(dice, focus, layout), layout)
 
     def _guided(self, dice: Dice, mix: Mix, layout: Layout) -> Mix:
+        """Return a mix that uses the edit's numbers, and may lose disks that no segment lists."""
         contents = SizedContents(dice, Sizes(self._numbers, layout))
         return replace(mix, contents=contents, loses_unlisted_disks=True)
 
 
 def _rewound(dice: Dice, actions: Sequence[Action]) -> int:
-    """Draw one of the last requests of a run, and return how many steps come before it."""
+    """Draw one of the last requests of a run, and return how many steps come before it.
+
+    If there is no recent request, the run is rewound as far as `LONGEST_REWIND` allows.
+    """
     recent = range(max(1, len(actions) - LONGEST_REWIND), len(actions))
     requests = [index for index in recent if isinstance(actions[index], Ask)]
     return min(requests[-dice.choice(REQUESTS_BACK) :] or recent or [len(actions)])
@@ -164,5 +179,6 @@ def packed(player: Player, steps: int) -> bytes:
 
 
 def _unpacked(history: bytes) -> tuple[Layout, list[Action]]:
+    """Return the cluster and the actions that `packed` has stored."""
     found: tuple[Layout, list[Action]] = pickle.loads(zlib.decompress(history))  # noqa: S301 - `packed` has written it
     return found

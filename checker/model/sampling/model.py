@@ -1,4 +1,12 @@
-"""Builds the searchable model of one run, so that it is shown and saved as any scope is."""
+"""Builds the searchable model of one run, so that it is shown and saved as any scope is.
+
+Reports, case files and the explorer all work on the result of a search. So a failing random run
+becomes a model in which each state has only one successor. For example, the script with the steps
+"1: f1 produces a0" and "1: goes on, but the batch is lost" has just that path, followed by the
+*audit*, the final check. Searching the model then gives an ordinary counterexample.
+
+Users can write such steps too, so this module also finds the steps that make no sense.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -26,6 +34,7 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
     """Return the model of one fixed run, with every invariant that a random run checks."""
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
     space = OrderedSpace(script, stepper)
+    # A known bug must not excuse a violation that an edit has caused.
     unexcused = unexcused_in(script, rules, tolerance)
     space.add_violations(partial(first_violation, script, rules, unexcused))
     tolerance = tolerance.not_tolerating(unexcused)
@@ -46,7 +55,10 @@ def impossible_steps(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
 
 
 def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
-    """Yield each step that damages most copies of a segment, with why the audit cannot judge it."""
+    """Yield each step that damages a majority of a segment's copies, with a message for the user.
+
+    No protocol can recover from that, so the audit could not require liveness.
+    """
     player = Player(script, rules)
     for line in takewhile(lambda _: not player.broken, script.steps):
         before = player.surroundings.damaged

@@ -1,14 +1,23 @@
 """Spends a fixed number of random runs on the states in which an edit of the rules matters.
 
-A watcher plays a run, and names the places at which the edited code runs, or gives another result
-than the recorded code. Later runs go back to such a place, and go on from it in another way. Each
-kind of place gets the same share, so a rare one is tried as often as a common one.
+An edit often does harm only in a rare state, which ordinary random runs miss. The method here is
+that of a directed greybox fuzzer, whose corpus holds states of earlier runs:
 
-A run that goes back either continues at length, like an ordinary random run, or is one of a series
-of short `follow_ups` that share their beginning. Each finds harm that the other misses.
+1. A `Watcher` plays a run, a `Trial`. It reports each `Place`: a state in which edited code ran, or
+   gave another result than the *recorded* code, which is the last accepted version.
+2. A later trial replays the run up to such a place, and takes a `Turn`: it draws the remaining
+   steps from another seed. Its own places are kept too.
 
-The runs of a round follow from the first seed and the earlier rounds alone, so the result does not
-depend on time or on the number of workers.
+For example, suppose that an edited branch runs at step 80 of seed 5. Later trials replay those 80
+steps, and then try a lost disk, a late message or another request. Each kind of place gets the same
+share of the trials, so a rare kind is tried as often as a common one.
+
+A trial that goes back either continues at length, like an ordinary random run, or is a series of
+short `follow_ups` that share their beginning. Each finds harm that the other misses. An *arranged*
+trial plays the script of a seeded defect, which reaches a known race.
+
+The trials of a round follow from the first seed and the earlier rounds alone, so the result does
+not depend on time or on the number of workers.
 """
 
 from collections import Counter
@@ -38,6 +47,7 @@ made a difference, what is lacking mostly has to happen earlier."""
 FOLLOW_UPS_IN_A_RUN = 4
 """About so many follow-ups take as long as one other run."""
 MOST_TURNS = 4
+"""The most turns of one trial. Each makes the beginning that has to be replayed longer."""
 AFTER_A_TURN = 200
 """About how many steps a run takes after its last turn. Those before it are played again."""
 KEPT = 4
@@ -53,7 +63,7 @@ class Turn(NamedTuple):
 
 
 class Trial(NamedTuple):
-    """The random run of a seed, which may take some turns."""
+    """A run to play: the random run of a seed, which switches to another seed at each turn."""
 
     seed: int
     turns: tuple[Turn, ...] = ()
@@ -78,7 +88,7 @@ class Trial(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A state to go on from: that after `at` steps of a run, and then the steps of `lead`."""
+    """A state worth returning to: the one after `at` steps of a run and the steps of `lead`."""
 
     kind: Hashable
     """What the edit does there."""
@@ -132,7 +142,7 @@ class Watcher(Protocol):
 
 
 class _Places:
-    """Places with their runs, by kind and context."""
+    """A corpus of places, each with the trial that reaches it, grouped by kind and context."""
 
     def __init__(self, dice: Random) -> None:
         self._dice = dice
@@ -141,7 +151,11 @@ class _Places:
         self._seeds: Counter[int] = Counter()
 
     def add(self, trial: Trial, place: Place) -> None:
-        """Keep a place. One seed must not fill a context, as its cluster may allow no harm."""
+        """Keep a place, if it is among the `KEPT` cheapest of its kind and context.
+
+        Each seed gets only one of those, because its cluster may be one in which no harm is
+        possible.
+        """
         kept = self.kinds.setdefault(place.kind, {}).setdefault(place.context, [])
         if all(other.seed != trial.seed for other, _ in kept):
             kept.append((trial, place))
@@ -149,13 +163,18 @@ class _Places:
             del kept[KEPT:]
 
     def _cost(self, kept: tuple[Trial, Place]) -> int:
-        """Rate a place. An early one is cheap to go back to, and a new seed has a new cluster."""
+        """Return the cost of returning to a place; cheaper places are preferred.
+
+        The cost is the number of steps to play, multiplied up for a seed that was often used,
+        because another seed brings another cluster.
+        """
         trial, place = kept
         return (AFTER_A_TURN + place.at) * (1 + self._seeds[trial.seed])
 
     def draw(self) -> Trial:
-        """Return a run that goes on from a place, mostly an early one that was seldom tried."""
+        """Return a trial that continues from a place, mostly an early one that was seldom tried."""
         dice, tries = self._dice, self._tries
+        # The kind is drawn first, so that a kind with many places gets no larger share.
         (kind,) = dice.choices([*self.kinds], [1 / (1 + tries[it]) for it in self.kinds])
         best = {context: min(kept, key=self._cost) for context, kept in self.kinds[kind].items()}
         weights = [1 / (1 + tries[kind, context]) / self._cost(it) for context, it in best.items()]
@@ -168,7 +187,7 @@ class _Places:
 
 @dataclass(slots=True)
 class EditTally:
-    """What the runs near an edit came to."""
+    """The counts and the outcome of the edit-guided runs."""
 
     runs: int = 0
     spent: int = 0
@@ -183,7 +202,7 @@ class EditTally:
 
 
 class NearEdit:
-    """The runs of one protocol near an edit."""
+    """Chooses and plays the edit-guided runs of one protocol, in rounds."""
 
     def __init__(self, watcher: Watcher, first_seed: int) -> None:
         self.watcher = watcher
@@ -195,7 +214,10 @@ class NearEdit:
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
 
     def play_round(self, most: int, workers: int) -> None:
-        """Play trials that cost at most `most`, until one breaks an invariant, or an interrupt."""
+        """Play one round of trials, whose costs add up to at most `most`.
+
+        The round ends early at a violation or an interrupt.
+        """
         trials: list[Trial] = []
         while most > 0 and len(trials) < ROUND:
             trial = self.next_trial()
@@ -207,6 +229,7 @@ class NearEdit:
         with collector_paused():
             for index, observation in map_in_workers(self.watcher.watch, trials, workers):
                 ended[index] = observation
+                # Results count in the order of the trials, whichever worker ends first.
                 while counted in ended:
                     self._count(trials[counted], ended[counted])
                     counted += 1
@@ -230,6 +253,11 @@ class NearEdit:
         return Trial(self._next_seed - 1)
 
     def _choose_places(self) -> _Places:
+        """Draw the corpus for the next trial, favouring the places that are closest to harm.
+
+        The three hold the places with a violated guarantee, those with a changed result, and those
+        at which edited code ran without a difference.
+        """
         dice, differing, others = self._dice, self._differing, self._others
         if self._suspect.kinds and dice.random() < AT_A_FALSE_GUARANTEE:
             return self._suspect
@@ -238,6 +266,7 @@ class NearEdit:
         return others
 
     def _count(self, trial: Trial, seen: Observation) -> None:
+        """Add a trial's result to the tally, and keep its places for later trials."""
         tally = self.tally
         tally.runs += trial.runs
         tally.spent += trial.cost

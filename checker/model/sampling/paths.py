@@ -1,8 +1,13 @@
 """Turns a path of a search of the cluster into a script with `steps`, which a `Player` replays.
 
-A search knows a message by its content, and a fault by its number in the step. A script knows a
-message by its act, and a fault by its phrase. So a script also runs on other rules than the path's.
-The path's own audit becomes ordinary steps, and the audit of a random run comes after them.
+A counterexample of a search has to be replayed on other rules, for example to learn whether a known
+bug or an edit has caused it. But a search identifies a message by its content, and a fault by its
+number within the step, and both change with the rules. A script identifies a message by its *act*
+(the operation that sent it), and a fault by a phrase, as in "1: goes on, but the batch is lost".
+
+So a player runs the path's *tasks*, which are its acts and messages, and writes each down as a
+step. The path's own *audit*, its final check, becomes ordinary steps, and the audit of a random run
+comes after them.
 """
 
 import re
@@ -44,7 +49,10 @@ def transitions_of(model: Model, trace: Trace) -> Iterator[Transition]:
 
 
 def script_of_path(script: Script, path: Iterable[Transition]) -> Script | None:
-    """Return the run of a path from the initial state of a model that was built from `script`."""
+    """Return the run of a path from the initial state of a model that was built from `script`.
+
+    Return None if the path is empty, is not of the cluster model, or cannot be written as steps.
+    """
     path = list(path)
     if not (path and isinstance(rule := path[0][0].rule, JudgedRule)):
         return None
@@ -55,8 +63,8 @@ def script_of_path(script: Script, path: Iterable[Transition]) -> Script | None:
 def script_of_tasks(script: Script, rules: Rules, tasks: Iterable[Doing]) -> Script | None:
     """Return the run that does these tasks, as `Space.tasks_of_move` gives them, in this order.
 
-    Each of its steps breaks the same invariants as its task. None if steps cannot say the same, as
-    when a fault hits the second of two like messages of an atomic act.
+    Each of its steps violates the same invariants as its task. Return None if steps cannot express
+    the tasks, as when a fault hits the second of two similar messages of an atomic act.
     """
     cluster = replace(script, first=(), together=(), last=Script().last, acts=0, anytime=())
     follower = _Follower(cluster, rules)
@@ -67,16 +75,18 @@ def script_of_tasks(script: Script, rules: Rules, tasks: Iterable[Doing]) -> Scr
         steps.append(step)
         verdicts.append(follower.broken)
     run = replace(cluster, steps=tuple(map(str, steps)), unreliable=())
+    # A fault's phrase may also match an earlier message, so a replay has to confirm the steps.
     if not steps or (follower.has_drawn and _end_of(run, rules) != _state_of(follower)):
         return None
     renamed = _without_names_of_the_audit(run)
+    # Other record names must not change what the steps violate.
     if renamed != run and (renamed is None or _verdicts_of(renamed, rules) != verdicts):
         return None
     return renamed
 
 
 class _Follower(Player):
-    """A player that runs the tasks of a search, and says each as a step."""
+    """A player that runs the tasks of a search, and translates each into a step of a script."""
 
     def __init__(self, script: Script, rules: Rules) -> None:
         super().__init__(script, rules)
@@ -85,7 +95,10 @@ class _Follower(Player):
         """Whether a fault has hit that no script line asked for."""
 
     def follow(self, task: Task, fault_at: int | None) -> RunStep | None:
-        """Run a task, and return its step; None if it is a message that is not under way."""
+        """Run a task, and return its step, or None if it is a message that is not in flight.
+
+        `fault_at` says at which of the task's chances for a fault one hits, counted from 1.
+        """
         if (step := self._step_of(task)) is None:
             return None
         self._acts = max(self._acts, step.act)
@@ -95,11 +108,13 @@ class _Follower(Player):
         return step._replace(faults=tuple(each for each in faults if each not in self.scripted))
 
     def _step_of(self, task: Task) -> RunStep | None:
+        """Return the step for a task. Only the task that begins an act has `words`."""
         if STEP.fullmatch(task.words):  # the path is that of a run already
             return parse_step(task.words)
         return self._step_of_act(task) if task.words else self._step_of_message(task)
 
     def _step_of_act(self, task: Task) -> RunStep:
+        """Return the step that begins a new act, with the next free number."""
         said = LINE.fullmatch(task.words)
         assert said is not None, "an act has a script line"
         line = said["act"] + " at once" * task.is_whole + (said["wrong"] or "")
@@ -107,6 +122,7 @@ class _Follower(Player):
         return RunStep(self._acts + 1, line, 1, faults)
 
     def _step_of_message(self, task: Task) -> RunStep | None:
+        """Return the step that delivers a message, or None if no equal message is in flight."""
         for at, each in enumerate(self.messages):
             if self._as_in_a_search(each) == task:
                 place = sum(other.words == each.words for other in self.messages[: at + 1])
@@ -114,14 +130,17 @@ class _Follower(Player):
         return None
 
     def _as_in_a_search(self, message: Task) -> Task:
-        """Return a message without its act, and with no count of its sender's restarts."""
+        """Return a message in the form that a search gives it, so that the two can be compared.
+
+        That form lacks the act's number, and only says whether the sender has restarted since.
+        """
         if message.incarnation is None:
             return message._replace(words="")
         is_current = message.incarnation == self.surroundings.incarnations.get(message.front, 0)
         return message._replace(words="", incarnation=0 if is_current else STALE)
 
     def is_fault_chosen(self, _kind: str) -> bool:
-        """Return whether this is the point `fault_at`, and note the fault's phrase if so."""
+        """Count a chance for a fault. If it is number `fault_at`, let the fault hit."""
         self.chances += 1
         if self.chances != self.fault_at:
             return False
@@ -131,6 +150,7 @@ class _Follower(Player):
 
 
 def _state_of(player: Player) -> tuple[object, ...]:
+    """Return the parts of a player's state by which two runs are compared."""
     return player.parts, player.history, player.messages, player.broken
 
 

@@ -1,6 +1,13 @@
-"""Executes one run of the cluster step by step, and judges each step.
+"""Executes one run of the cluster model step by step, and checks the invariants after each step.
 
-It gives the verdicts of the search's `Stepper`, but memoises nothing: long runs share few states.
+Random runs, shrinking and replays all need to run given steps, and this is their interpreter. A
+step either begins an *act*, which is an operation such as a produce, or delivers one of that act's
+messages. For example, "1: f1 produces a0" plans a batch, and "1: goes on" lets the batch arrive.
+The code that a step runs is its *task*. A run ends with the *audit*: the faults stop, and the
+cluster has to serve its clients.
+
+A player gives the same verdicts as the search's `Stepper`, but memoises nothing, because long runs
+share few states.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -38,7 +45,7 @@ class Played(NamedTuple):
 
 
 class Begun(NamedTuple):
-    """What it takes to run a step, or an act of the audit, again by itself."""
+    """The state and the task with which a step began, so that it can be run again by itself."""
 
     earlier: int
     """How many steps were played before it."""
@@ -56,6 +63,7 @@ def perform_step(cluster: Cluster, task: Task) -> list[str]:
         cluster.following, cluster.possible, cluster.has_failed = [], [], False
         cluster.perform(pending.pop())
         chances += cluster.possible
+        # `pending` is a stack, so the messages are reversed to run in the order of their sending.
         pending += cluster.following[::-1] if task.is_whole else ()
     return chances
 
@@ -102,7 +110,7 @@ class Player(Cluster):
         return str(self._running)
 
     def situation(self) -> Situation:
-        """Return the current state as a `Situation` in which acts offer all sensible arguments."""
+        """Return the current state, in the form from which acts compute their possible lines."""
         seen = self.control, self.disks, self.surroundings, self.used
         is_idle, callers = not self.messages, self.callers
         return Situation(
@@ -127,9 +135,11 @@ class Player(Cluster):
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
         self._running = step
         task, self.messages = step.take_task(self.messages)
+        # An atomic act meets only the faults that its line names.
         self._is_hit = None if task.is_whole else is_hit
         self.reached.add(task.name)
         self.messages += step.tag_messages(self.run_and_judge(task))
+        # The step asked for a fault that had no chance to happen, or for a message not in flight.
         if self.scripted or task.name == nothing_arrives.__name__:
             self.unmet.setdefault(step, tuple(dict.fromkeys(self._chances_met)))
         self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
@@ -165,7 +175,7 @@ class Player(Cluster):
         return True
 
     def run_and_judge(self, task: Task) -> list[Task]:
-        """Run one step, note in `broken` what it breaks, and return the messages that it leaves."""
+        """Run one task, store the violated invariants in `broken`, and return the sent messages."""
         before, self._drawn = tuple(self.parts), []
         self._chances_met = perform_step(self, task)
         if self.begun is not None:
@@ -182,7 +192,7 @@ class Player(Cluster):
 
 
 def play_as(who: str, player: Player, play: Callable[[], None]) -> None:
-    """Call what plays a run. If a rule raises, raise ModelError with the steps so far."""
+    """Call `play`. If a rule raises, raise ModelError with the run's name `who` and its steps."""
     try:
         call_model_function(who, play)
     except ModelError as error:

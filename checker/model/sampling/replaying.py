@@ -1,6 +1,12 @@
-"""Plays a run again, on the recorded rules.
+"""Plays a run again on the recorded rules, which are the last accepted version of the reference.
 
-They run in a process of their own, in which the whole checker imports them.
+After an edit, `experiments` asks whether a violation also happens without the edit. The invariants
+and the detectors of known bugs import the reference too, so replacing a few functions is not
+enough. A child process therefore imports the recorded rules in the place of today's, and then
+imports the checker.
+
+The two processes exchange pickles over pipes. For example, the parent sends a `Replay` with a
+failing script, and the child answers with a `Replayed` that names the violated invariants.
 """
 
 import atexit
@@ -79,6 +85,7 @@ def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
 
 @cache
 def _warn_once() -> None:
+    """Warn that replays fail. The cache limits this to one warning in each process."""
     complain(
         "some runs cannot be replayed on the recorded rules. In those runs, a violation counts as"
         " a known bug if that bug's repair removes it. `check --record` records the rules again."
@@ -87,7 +94,10 @@ def _warn_once() -> None:
 
 @cache
 def _replaying_process(_parent: int) -> subprocess.Popen[bytes]:
-    """Start the process of the recorded rules. A forked process starts one of its own."""
+    """Start the child that has the recorded rules, or return the one that is running.
+
+    `_parent` is the caller's process id. As the key of the cache, it gives each fork its own child.
+    """
     process = subprocess.Popen(  # noqa: S603 - our own program
         [sys.executable, "-c", PROGRAM, *sys.path],
         stdin=subprocess.PIPE,
@@ -100,6 +110,7 @@ def _replaying_process(_parent: int) -> subprocess.Popen[bytes]:
 
 
 def _end_process(process: subprocess.Popen[bytes]) -> None:
+    """Kill the child, and wait for it to end."""
     process.kill()
     with suppress(OSError):
         process.communicate()
@@ -116,6 +127,7 @@ def serve_replays() -> None:
 
 
 def _replayed(replay: Replay) -> Replayed | None:
+    """Play a run in the child. Return None if the recorded rules cannot play it."""
     try:
         player = replay.play()
     except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer

@@ -1,4 +1,13 @@
-"""Checks the invariants of the documented rules in a random run, as far as they are in force."""
+"""Checks the invariants of single documented rules in a random run.
+
+Every run checks the guarantees to clients, but a wrong rule may need a long time to harm a client.
+So a `TracedPlayer` also records each call of the reference, and checks the invariants of the rules
+on those events (runtime verification).
+
+A repair changes some rules on purpose. For example, with `any-replica` a page may be read from a
+follower, so `a_page_asks_primaries_alone` no longer applies. `REPLACED` and `exemptions` list those
+cases, and the remaining invariants are *in force*.
+"""
 
 from collections.abc import Collection, Mapping
 from functools import cache
@@ -89,25 +98,27 @@ def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
 
 
 def _is_refused_as_unrecovered(it: Subject) -> bool:
+    """Return whether a read was refused because the frontend has not yet recovered the range."""
     return it.event.reply == MetadataUnavailable() and it.range_id in it.event.before.unrecovered
 
 
 def _is_sealed_empty(it: Subject) -> bool:
+    """Return whether the control plane lists the segment as sealed with no record."""
     segment = entry_of(it["listing"], it.segment_id)
     return segment is not None and segment.length == 0
 
 
 @cache
 def _open_findings(repairs: frozenset[str]) -> frozenset[str]:
-    """Return the findings of the holes that these repairs leave open."""
+    """Return the ids of the counterexamples for the known bugs that these repairs leave."""
     return frozenset(each for hole in open_holes(repairs) for each in hole.variants)
 
 
 class TracedPlayer(Player, Traced):
-    """A player that also judges each call. It is half as fast.
+    """A player that also checks the invariants of the rules after each call. It is half as fast.
 
-    Once a known hole is open, a broken invariant of the rules is only `doubted`, unless it is one
-    of `unexcused`.
+    A known bug may violate those invariants. So once one is triggered, a violation is only noted in
+    `doubted`, and the run goes on. The invariants in `unexcused` end the run all the same.
     """
 
     def __init__(
@@ -121,6 +132,7 @@ class TracedPlayer(Player, Traced):
         self._unexcused = unexcused
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
+        # The judge skips invariants that it has seen violated, so this turns off the replaced ones.
         self._judge.broken |= {
             it for name, it in all_invariants().items() if name not in laws_in_force(rules.repairs)
         }
@@ -147,9 +159,9 @@ class TracedPlayer(Player, Traced):
 def first_violation(
     script: Script, rules: Rules, unexcused: Collection[str] = (), without: Collection[str] = ()
 ) -> tuple[int, frozenset[str]]:
-    """Return how many transitions precede a run's last, and the rules' invariants that it breaks.
+    """Play a script; return the index of its last transition, and the rules' violated invariants.
 
-    A run ends at its first violation. The whole audit counts as one transition.
+    A run ends at its first violation. The whole audit, the final check, counts as one transition.
     """
     player = TracedPlayer(script, rules, without, unexcused).play_script()
     return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()

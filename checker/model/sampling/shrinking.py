@@ -1,4 +1,13 @@
-"""Shrinks a failing random run to few acts, few faults, little overlap and a small cluster."""
+"""Shrinks a failing random run to few operations, few faults, little overlap and a small cluster.
+
+Most steps of a random run have nothing to do with its failure. The method is greedy test case
+reduction, as in delta debugging: play a simpler variant, keep it if it still fails, and repeat
+until no variant is kept. The result is a local minimum, and may not be the shortest run.
+
+The unit is an *act*, an operation with all its messages. For example, a run with 20 acts on five
+brokers may shrink to a produce, a roll and a read on one broker. A state *offers* the lines with
+which an act can sensibly begin there. The *audit* is the final check of a run.
+"""
 
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -14,6 +23,7 @@ from malachi_model.checker.support.shrinking import Shrinker
 
 Steps = Sequence[Played]
 MOST_TRIALS = 1_500
+"""The most variants that are played for one run, so that the report does not wait for long."""
 SIMPLEST = Script(messages="apart")
 
 
@@ -47,6 +57,7 @@ class ScriptShrinker:
         return self.smallest
 
     def _try_acts(self, acts: Sequence[int]) -> Sequence[int] | None:
+        """Try the run with only these acts. Return them if that run is kept, and otherwise None."""
         steps = [each for each in self.smallest.played if each.step.act in acts]
         return acts if self._try_run(steps) else None
 
@@ -61,6 +72,7 @@ class ScriptShrinker:
         player = self._new_player(script or self.smallest.script)
         player.positions = self.smallest.positions
         for step, used in steps:
+            # Acts derive new names and positions from these counts, so each step gets its old ones.
             player.used = used._replace(records=(sum(used.records), *[0] * 8))
             if not player.broken and self._may_play(step, player):
                 player.play(step)
@@ -68,12 +80,14 @@ class ScriptShrinker:
                     met = tuple(each for each in step.faults if each not in player.scripted)
                     player.played[-1] = Played(step._replace(faults=met), used)
         player.finish()
+        # A simpler cluster is progress even if the run gets no shorter.
         is_smaller = script or _run_size(player) < _run_size(self.smallest)
         is_kept = player.played and is_smaller and self._fails(player)  # a script needs a step
         self.smallest = player if is_kept else self.smallest
         return bool(is_kept)
 
     def _may_play(self, step: RunStep, player: Player) -> bool:
+        """Return whether a variant may contain a step, in the state that the player has reached."""
         return _is_possible(step, player)
 
 
@@ -106,6 +120,7 @@ def has_audit_acts(player: Player) -> bool:
 
 
 def _is_act_of_audit(step: RunStep) -> bool:
+    """Return whether a step begins an act that has no kind, as those of the audit have none."""
     return bool(step.line) and not ACTS[parse_task(step.line, is_atomic=False).name].kind
 
 
@@ -117,7 +132,10 @@ def _is_possible(step: RunStep, player: Player) -> bool:
 
 
 def _run_size(player: Player) -> tuple[int, ...]:
-    """Return the numbers of a run's acts, faults, steps, and acts that are not atomic."""
+    """Return a run's size: its numbers of acts, faults, steps, and acts that are not atomic.
+
+    Sizes are compared in that order, so fewer acts count for more than fewer faults.
+    """
     steps = [each.step for each in player.played]
     acts, faults = sum(bool(it.line) for it in steps), sum(len(it.faults) for it in steps)
     return acts, faults, len(steps), acts - sum(it.line.endswith(" at once") for it in steps)
@@ -146,6 +164,7 @@ def _act_variants(steps: Steps, act: int) -> Iterator[Steps]:
     if own[1:] and not first.line.endswith((" at once", " in vain")):
         faults = tuple(fault for at in own for fault in steps[at].step.faults)
         whole = Played(RunStep(act, f"{first.line} at once", 1, faults), used)
+        # The atomic act is tried both where the act began and where it ended.
         for place in dict.fromkeys((own[0], own[-1])):
             yield [
                 whole if at == place else it

@@ -15,7 +15,11 @@ from malachi_model.reference.target.values import Address
 
 
 def draw_stale_news(dice: Random, played: Sequence[Played], node: Address) -> list[Played]:
-    """Draw a kind and a time, and return the last arrival of that kind from each sender by then."""
+    """Draw old messages to deliver to `node` again, from the steps that were `played`.
+
+    It draws a kind of message and a past time, and returns the last message of that kind that had
+    arrived from each sender by then.
+    """
     by_kind: dict[str, list[tuple[MessageId, Played]]] = {}
     for arrival in played:
         if arrival.node == node and isinstance(arrival.action, Deliver):

@@ -1,4 +1,10 @@
-"""Says how two results of one step of a role differ."""
+"""Says how the results of one step differ between the recorded role and the edited role.
+
+A role is a pure function, so both versions can get the same state and event (differential testing).
+For example, the recorded coordinator may send a `Fence` where the edited one sends a `RecordSeal`.
+`difference_of` puts that into words for the report. `kind_of_difference` leaves out the values, so
+that the edit-guided runs can group the steps that differ in the same way.
+"""
 
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import fields
@@ -27,7 +33,7 @@ Result = Stepped | None
 
 
 def result_of(step: Callable[..., tuple[Node, Sends]], *arguments: object) -> Result:
-    """Take a step outside any run."""
+    """Call a step function outside any run. Return its result, or None if it raises."""
     try:
         node, sends = step(*arguments)
         return Stepped(node, tuple(sends))
@@ -60,10 +66,12 @@ def difference_of(step: str, node: Address, before: Result, after: Result) -> Di
 
 
 def _own_sends(own: Stepped, other: Stepped) -> Sends:
+    """Return the messages that `own` sends and `other` does not."""
     return tuple(each for each in own.sends if each not in other.sends)
 
 
 def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
+    """Yield lines on what `own` does and `other` does not: its messages, and then its state."""
     if own is None:
         yield f"{node} cannot take this step"
         return
@@ -75,6 +83,7 @@ def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
         sends = own.sends  # they differ in order or in number
     if others and not sends:
         yield "sends no such message"
+    # Two messages may have the same short text, so the fields in which they differ are added.
     alike = {envelope_text(node, *each): each[1] for each in others}
     for to, message in sends[:MOST]:
         text = envelope_text(node, to, message)
@@ -85,5 +94,6 @@ def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
 
 
 def _field_lines(own: object, other: object, path: str) -> Iterator[str]:
+    """Yield the first few fields in which `own` differs from `other`, with its values."""
     for change in differences(own, other, path, NAMES)[:MOST]:
         yield f"{change.path} is {value_text(change.before)}"

@@ -1,10 +1,16 @@
-"""Finds the places of a run of the target at which an edit matters.
+"""Finds the states of a run of the target in which an edit matters, for `near_edit` to return to.
 
-`guided_runs` plays the run, and `compared_runs` says in which of its steps the edit had a part.
-A role is a pure function, so more can be learned afterwards: a state of the run is given an event
-that the run did not have there, such as an old message after a fault. That costs two steps, and
-finds the states that are one event away from a place at which the edit matters. In the same way,
-some edited steps are taken again after their node has got `stale_news`.
+Such a state is a `Place`. Its *kind* says what the edit does there, its *context* tells it from
+other states of that kind, and its *lead* has any further actions that are needed to reach it.
+`guided_runs` plays the run, and `compared_runs` says which steps ran edited code, and which differ
+from the *recorded* roles, the last accepted version.
+
+A role is a pure function, so more can be learned afterwards, by a lookahead of one event. For
+example, suppose that an edit mishandles a `Replicate` at a fenced copy, and the run had none. The
+watcher takes the store's state after the fence, and gives both versions an earlier `Replicate`
+again. That costs two steps instead of a whole run, and finds a place whose lead is that duplicate.
+In the same way, some edited steps are taken again after their node has got old messages
+(`stale_news`).
 """
 
 from collections import Counter
@@ -92,11 +98,12 @@ class TargetWatcher:
         return is_own or bool(affected_roles(edit))
 
     def shrink_trial(self, trial: Trial) -> Run:
-        """Return a short run that breaks one of the promises that a trial breaks."""
+        """Return a short run that violates one of the invariants that a trial violates."""
         failed = self._play(trial)[-1]
         return shrink(play_script(failed.player.network.layout, failed.script, self._roles))
 
     def _play(self, trial: Trial) -> list[GuidedRun]:
+        """Play a trial on the roles with probes; if one raises, again on the imported roles."""
         try:
             return self._runs.play(trial, self._versions.probed)
         except ModelError as error:
@@ -123,6 +130,7 @@ class TargetWatcher:
             false_guarantee=next(filter(None, (it.false_guarantee for it in players)), None),
             mattered=len(differing) or len(players),
         )
+        # A violation ends the edit-guided runs, so no places are needed.
         if seen.is_broken:
             return seen
         places: dict[Hashable, Place] = {}
@@ -133,7 +141,10 @@ class TargetWatcher:
         return seen._replace(places=list(places.values()), history=history)
 
     def _places_in(self, trial: Trial, run: GuidedRun, *, is_rare: bool) -> Iterator[Place]:
-        """Yield the places of one run of a trial, after the trial's last turn."""
+        """Yield the places of one run of a trial, from the point at which it left an earlier run.
+
+        `is_rare` says that no step has differed, in which case more events are tried.
+        """
         player = run.player
         if trial.follow_ups:
             return _places_of_follow_up(player, run.shared)
@@ -148,7 +159,10 @@ class TargetWatcher:
     def _place_after_stale_news(
         self, player: ComparingPlayer, index: int, surroundings: "_Surroundings", dice: Random
     ) -> Iterator[Place]:
-        """Take an edited step again on outdated knowledge. Yield its place if it goes otherwise."""
+        """Repeat an edited step after its node has got some old messages again.
+
+        Yield a place if the step then takes other edited branches, or begins or ceases to differ.
+        """
         played, known = player.played[index], player.compared[index]
         assert played.step is not None
         name, event = str(played.node), played.step.event
@@ -171,6 +185,7 @@ class TargetWatcher:
         return node
 
     def _difference_in_first_states(self, settings: Settings) -> Difference | None:
+        """Return how the edit changes the initial state of a vnode or a store, if it does."""
         edit = self._edit
         edit.taken.clear()
         names: tuple[Sequence[str], ...] = (
@@ -195,7 +210,11 @@ class TargetWatcher:
         start: int,
         dice: Random,
     ) -> Iterator[Place]:
-        """Yield the places of a run from step `start` on, and those that are one event away."""
+        """Yield the places of a run from step `start` on, and those that are one event away.
+
+        Both tables are keyed by the index of a step. `others` has the earlier events to try after
+        that step, and `retried` says how often to repeat the step after stale news.
+        """
         surroundings = _Surroundings()
         for index, each in enumerate(player.played):
             if each.step is None or each.node is None:
@@ -219,7 +238,11 @@ class TargetWatcher:
                     yield _place(found, other, context, index + 1, (*faults, action))
 
     def _crashes_after(self, played: Played, at: int) -> Iterator[Place]:
-        """Yield crashes after a step that writes a field whose durability is edited."""
+        """Yield places that restart a node after it wrote a field whose durability is edited.
+
+        Such an edit changes no step's result, and shows only in what survives a crash. The restart
+        is tried with and without the loss of the step's messages.
+        """
         step, node = played.step, str(played.node)
         assert step is not None
         for name in self._durability[type(step.after)]:
@@ -233,7 +256,10 @@ class TargetWatcher:
     def _after_a_fault(
         self, name: Address, node: Node, coming: Event, dice: Random
     ) -> tuple[Node, tuple[Action, ...]]:
-        """Draw a fault of a node, and return the state after it, and the fault."""
+        """Draw a fault of a node, and return the node's state after it, and the fault.
+
+        A store may also lose its disk, or the copy that the `coming` event is about.
+        """
         start = Start(dice.getrandbits(32))
         faults: list[tuple[Action, Node, Event]] = [(Restart(name), nodes.crashed(node), start)]
         if isinstance(node, Store):
@@ -248,13 +274,14 @@ class TargetWatcher:
 
 
 def _formed(rule: Callable[..., Node], settings: Settings, name: str) -> tuple[Node, Sends]:
+    """Return a node's initial state as the result of a step, so that it can be compared."""
     return rule(settings, name), ()
 
 
 def _place(
     step: Compared, event: Event, context: Hashable, at: int, lead: tuple[Action, ...] = ()
 ) -> Place:
-    """Return the state after a step as a place to go on from."""
+    """Return the place for a compared step. Steps that differ in the same way share a kind."""
     how = kind_of_difference(step.recorded, step.current) if step.differs else None
     kind = _cause_of(event), step.taken, how, step.is_suspect
     return Place(kind, context, at, lead, step.differs, step.is_suspect)
@@ -289,7 +316,7 @@ class _Surroundings:
         self._last_change: dict[Address, str] = {}
 
     def note(self, played: Played) -> None:
-        """Take note of a node's step."""
+        """Note which event has last changed the step's node, and the new state of a store."""
         assert played.step is not None
         assert played.node is not None
         if (after := played.step.after) is not played.before:
@@ -298,7 +325,10 @@ class _Surroundings:
                 self._stores[played.node] = after
 
     def of(self, node: Address, event: Event, step: Compared) -> Hashable:
-        """Return what last changed a node, and which kinds of copies the step's segment has."""
+        """Return the context of a step: what last changed its node, and its segment's copies.
+
+        Of each copy, it keeps only the status, and whether the copy is shorter than the longest.
+        """
         # A tick names no segment, but the messages that the edit adds to it or omits may do so.
         subjects = (
             event,
@@ -312,7 +342,10 @@ class _Surroundings:
 
 
 def _steps_to_retry(player: ComparingPlayer, count: int, dice: Random) -> Counter[int]:
-    """Draw edited steps. Each path through the edit gets the same share, however rare it was."""
+    """Draw the edited steps to repeat after stale news, and return how often each was drawn.
+
+    Each path through the edit gets the same share, however rare it was.
+    """
     by_path: dict[frozenset[str], list[int]] = {}
     for index, compared in player.compared.items():
         if isinstance(player.played[index].action, Deliver | Fire):
@@ -324,7 +357,11 @@ def _steps_to_retry(player: ComparingPlayer, count: int, dice: Random) -> Counte
 def _other_events(
     played: Sequence[Played], edited: Collection[int], start: int, count: int, dice: Random
 ) -> dict[int, list[Played]]:
-    """Draw steps in which edited code has run, each for another step that changes its node."""
+    """Draw `count` events that ran edited code, to try each in another state of the same node.
+
+    The result maps the index of a step that changed a node to the steps whose events are to be
+    tried after it. Each type of event gets the same share.
+    """
     by_cause: dict[str, list[int]] = {}
     changes: dict[Address | None, list[int]] = {}
     for index, each in enumerate(played):
@@ -351,7 +388,10 @@ def _other_events(
 
 
 def _once_more(earlier: Played, latest: Event, dice: Random) -> tuple[Action, Event]:
-    """Return an earlier arrival once more, or a tick with other suspects."""
+    """Return the action and the event that repeat an earlier step, at the time of `latest`.
+
+    A message arrives as a duplicate. A tick gets newly drawn suspects.
+    """
     assert earlier.step is not None
     action, event = earlier.action, earlier.step.event
     assert isinstance(event, Delivery | Tick)
@@ -378,6 +418,7 @@ def _clearest_difference(player: ComparingPlayer) -> Difference:
 
 
 def _cause_of(event: Event) -> str:
+    """Return the type name of an event's message, or of the event if it has no message."""
     return type(getattr(event, "message", event)).__name__
 
 
