@@ -99,9 +99,10 @@ class CheckRun(CheckState):
     def stage_of(self, task: "Scope | Sample") -> int:
         """Return when a task is due: one protocol after the other, so that results come early.
 
-        After an edit the protocols take turns, so that a violation in the last is found soon.
+        After an edit, and with `--fail-fast`, the protocols take turns, so that a violation in the
+        last is found soon.
         """
-        if self.are_rules_edited:
+        if self.are_rules_edited or self.is_fail_fast:
             return 0
         if isinstance(task, Scope):
             return check_table.rank_of(check_table.row_protocol(task, self.protocols))
