@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_run
+from malachi_model.checker.commands.core import check_recording, check_run
 from malachi_model.checker.commands.tools.shared_check import SharedRun
 from malachi_model.checker.model.sampling import experiments
 from malachi_model.checker.model.sampling.replaying import Replayed
@@ -31,7 +31,7 @@ def run(searched, monkeypatch):
     """A check after an edit, whose recorded rules do no harm at all."""
     harmless = Replayed(frozenset(), frozenset(), is_same_run=True)
     monkeypatch.setattr(experiments, "replay_on_recorded_rules", lambda _: harmless)
-    for module in (check_run, experiments):
+    for module in (check_run, check_recording, experiments):
         monkeypatch.setattr(module, "are_rules_edited", lambda: True)
     return SharedRun("json", GIVEN, None, None, reports=[searched])
 

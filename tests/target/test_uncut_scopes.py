@@ -586,7 +586,7 @@ def test_each_default_scope_gives_up_if_an_edit_makes_it_huge():
 
 def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
     (named,) = check_selection.scopes_named(["target-service"])
-    small = replace(named, default_limit=10)
+    small = replace(named, default_limit=10, level=Level.QUICK)
     monkeypatch.setattr(check_selection, "SCOPES", [small])
     monkeypatch.setattr(check_selection, "scope_named", lambda _: small)
     given = {"symmetry": False, "resume": False, "checkpoint": None}

@@ -240,7 +240,7 @@ KNOWN_OPTIONAL_FIELDS = frozenset(
     {
         *("Fetch.segment_id", "Fetch.place", "Handover.membership", "Inventory.request"),
         *("ListCopies.request", "ListTopics.suspects", "ListTopics.new_disks"),
-        *("Tail.is_reminder", "View.spared"),
+        *("Tail.is_reminder", "View.spared", "Expire.limits", "Forward.suspects"),
     }
 )
 """The fields with a default that `_content` puts in words, or leaves out on purpose."""
@@ -268,6 +268,9 @@ def _added_fields(message: m.Message) -> list[str]:
 def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 - one case for each message
     """Say what a message holds; None if its kind has no words of its own."""
     match message:
+        case m.Forward(request, operation, suspects) if suspects:
+            asked = f"{request_name(request)}, {operation_text(operation)}"
+            return f"{asked}, suspecting {_names(suspects)}"
         case m.Request(request, operation) | m.Forward(request, operation):
             return f"{request_name(request)}, {operation_text(operation)}"
         case m.Response(request, result) | m.Decided(request, result):
@@ -325,8 +328,9 @@ def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 
         case m.MoveReplica(segment_id, moves, old, new):
             way = f"from {disk_name(old)} to {disk_name(new)}"
             return f"of {segment_name(segment_id)} {way}, as move {moves + 1}"
-        case m.Expire(segment_id):
-            return segment_name(segment_id)
+        case m.Expire(segment_id, limits):
+            exceeded = policy_phrases(Policy(retention=limits)) if limits else ()
+            return ", over ".join([segment_name(segment_id), *exceeded])
         case m.Handover(_, _, entries):
             return f"of {_names(entries) or 'no topics'}"
         case m.View(request, topic):

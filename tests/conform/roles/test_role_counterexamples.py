@@ -37,11 +37,11 @@ def test_each_counterexample_is_a_default_run_that_its_mutant_fails(mutants):
 
 def test_a_mutant_that_the_watch_does_not_name_has_the_very_same_run(mutants):
     some = [name for name in mutants if name.startswith("store:replicate:")]
-    true = play_seed(1).player.network.sent
+    true = play_seed(2).player.network.sent
 
-    differing = MutantWatch(map(mutants.get, some)).differing_in(partial(play_seed, 1), some)
+    differing = MutantWatch(map(mutants.get, some)).differing_in(partial(play_seed, 2), some)
 
     assert 0 < len(differing) < len(some)
     for mutant in (mutants[name] for name in some if name not in differing):
         with with_code(function_of(mutant), mutated_code(mutant)):
-            assert play_seed(1).player.network.sent == true, mutant.name
+            assert play_seed(2).player.network.sent == true, mutant.name

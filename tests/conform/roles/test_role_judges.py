@@ -133,8 +133,8 @@ def coordinator_that_skips_ticks(node, event):
 
 
 @with_new_heads
-def otherwise_ranking_vnode(settings, policy, segment_id, suspects):
-    return choose_brokers(settings, policy, segment_id._replace(seq=segment_id.seq + 7), suspects)
+def otherwise_ranking_vnode(settings, policy, segment_id, *suspicion):
+    return choose_brokers(settings, policy, segment_id._replace(seq=segment_id.seq + 7), *suspicion)
 
 
 def eager_vnode(node, event):

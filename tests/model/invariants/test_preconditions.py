@@ -158,7 +158,9 @@ def test_every_law_speaks_in_some_default_world() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
     laws = {law.name for scope in COUNTED for law in all_checks(scope.build())}
 
-    assert {each.law for each in invariants_to_negate()} == laws
+    # A scripted scope has every invariant of the rules, also those that only the proof reaches.
+    only_proved = {"a_page_of_a_history_is_further_on", "an_empty_budget_is_refused"}
+    assert {each.law for each in invariants_to_negate()} == laws - only_proved
 
 
 @pytest.mark.slow_except(every=12)

@@ -87,7 +87,8 @@ IDS = {
     "retired invariant": RETIRED_INVARIANTS,
     "message of the target": [each.__name__ for each in get_args(Message)],
     "mode": ["raft", "authoritative", "memory"],
-    "protocol generation": get_args(Generation),
+    # A client program takes the place of the wire protocol, and is no generation of it.
+    "protocol generation": [each for each in get_args(Generation) if each != "program"],
     "excuse": names(EXCUSES),
     "word": ["latch", "head", "control plane", "tally", "edge", "hole", "claim", "invariant"],
     "reply": [name for each in clauses() for name in each.replies],
