@@ -65,8 +65,15 @@ def typed(block: str) -> list[tuple[str, str]]:
     return found
 
 
+def in_fixed_order(text: str) -> str:
+    """`check` tells each protocol's result when it has it, which depends on the cache."""
+    results = r"(?m)(?:^Checked the \w+ protocol.*\n)+"
+    return re.sub(results, lambda found: "".join(sorted(found[0].splitlines(keepends=True))), text)
+
+
 def is_shown(shown: str, printed: str) -> bool:
     """Whether a page shows what was printed."""
+    shown, printed = in_fixed_order(shown), in_fixed_order(printed)
     pattern = "".join(
         r"(?:.*\n)?" if line == "..." else ".*".join(map(re.escape, line.split("..."))) + r"\n"
         for line in shown.strip().split("\n")

@@ -52,10 +52,13 @@ def assert_explorer_plays(name: str, trace: Trace) -> None:
     """The link to a defect or a finding leads through the states that the search found."""
     with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
         screen = handle_request(ScreenRequest(name, at=len(trace.moves)))
-    walk, shown = Walk(parse_link(screen.link)), screen.sides[0].violations[0]
+    walk = Walk(parse_link(screen.link))
+    # The explorer lists harm to a client first, so the search's invariant may come later.
+    violated = trace.law.sentence.removesuffix(".")
+    shown = next(each for each in screen.sides[0].violations if each.invariant == violated)
     assert walk.notices == []
     assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]
-    assert (shown.step, shown.invariant) == (len(trace.moves), trace.law.sentence.removesuffix("."))
+    assert shown.step == len(trace.moves)
     assert shown.rule
     # It names the harm, or else says what such a violation can cost.
     assert shown.cost or not shown.sentence.startswith("The cluster does not behave")

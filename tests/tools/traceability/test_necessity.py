@@ -96,9 +96,12 @@ def test_a_law_alone_notices_its_change(entry: Necessity) -> None:
 
 
 def test_most_laws_notice_something_alone() -> None:
-    stays = [each for each in read_entries().values() if each.stays]
+    # A scripted scope has these two as well, but no scope reaches them.
+    only_proved = {"a_page_of_a_history_is_further_on", "an_empty_budget_is_refused"}
+    entries = [each for law, each in read_entries().items() if law not in only_proved]
+    stays = [each for each in entries if each.stays]
 
-    assert len(stays) * 3 < len(read_entries())
+    assert len(stays) * 3 < len(entries)
 
 
 def test_a_reason_says_more_than_a_word() -> None:
