@@ -32,7 +32,7 @@ from malachi_model.checker.versions import recorded_rules
 
 BASES = ROOT / "tests/data/patch_bases"
 REVISION_AT = {"b518dc47": 2, "13602e7d": 3}
-TERMS = "checker/model/network/terms.py"
+TERMS = "checker/model/network/invariants/terms.py"
 Rules = Mapping[str, str]
 """The text of each module, by its path in `reference`."""
 

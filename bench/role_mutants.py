@@ -17,9 +17,15 @@ from typing import Any
 from bench.mutant_watch import function_of, mutated_code
 from malachi_model.checker.conform.roles.programs import Programs, role_of
 from malachi_model.checker.conform.roles.trials import Play
-from malachi_model.checker.model.network.nodes import Event, Node, Roles, crashed, with_blank_disk
-from malachi_model.checker.model.network.revisions import LATEST
-from malachi_model.checker.model.network.steps import Step
+from malachi_model.checker.model.network.simulator.nodes import (
+    Event,
+    Node,
+    Roles,
+    crashed,
+    with_blank_disk,
+)
+from malachi_model.checker.model.network.simulator.revisions import LATEST
+from malachi_model.checker.model.network.simulator.steps import Step
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes, modules_in
 from malachi_model.reference import target

@@ -13,9 +13,9 @@ from dataclasses import replace
 from bench.target_defects import watching
 from malachi_model.checker.commands.core.check_searches import recorded_states
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.scope_model import build_model
+from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.scopes.scope_model import build_model
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES

@@ -23,8 +23,8 @@ from malachi_model.checker.conform.selected_walks import (
     selected_walk_names,
 )
 from malachi_model.checker.model.cases.transcripts import RecordingError
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import play_seed, shrink
+from malachi_model.checker.model.network.random.random_runs import play_seed, shrink
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import name_of_run

@@ -15,9 +15,9 @@ from typing import Any
 
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.defects.target.seeding import TargetDefect
-from malachi_model.checker.model.network.nodes import Event, Node, Roles
-from malachi_model.checker.model.network.random_runs import play_seed
-from malachi_model.checker.model.network.role_errors import StepFunction
+from malachi_model.checker.model.network.playing.role_errors import StepFunction
+from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 

@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
 from bench.checkouts import ROOT, Checkout
-from malachi_model.checker.model.network.random_runs import (
+from malachi_model.checker.model.network.random.random_runs import (
     play_seed,
     with_messages_judged,
 )

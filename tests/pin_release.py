@@ -35,9 +35,9 @@ from malachi_model.checker.model.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.network.codecs import BRIEF, WIRE, Step
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.random_runs import play_seed
-from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.simulator.nodes import Layout
+from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.tools.explorer.lessons import target_lessons

@@ -46,9 +46,9 @@ RETURNED = {
     "Copy": "reference.target.store",
     "Lead": "reference.target.store",
     "Span": "reference.target.values",
-    "Truth": "checker.model.network.truth",
-    "Call": "checker.model.network.truth",
-    "Change": "checker.model.network.listing_invariants",
+    "Truth": "checker.model.network.invariants.truth",
+    "Call": "checker.model.network.invariants.truth",
+    "Change": "checker.model.network.invariants.listing_invariants",
     "Metadata": "reference.controlplane",
     "Frontend": "reference.frontend",
 }

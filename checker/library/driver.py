@@ -4,7 +4,8 @@ from collections import deque
 from random import Random
 
 from malachi_model.checker.library.requests import Pending
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.invariants.judge import Judge
+from malachi_model.checker.model.network.simulator.actions import (
     Action,
     Ask,
     Deliver,
@@ -13,9 +14,8 @@ from malachi_model.checker.model.network.actions import (
     Fire,
     MessageId,
 )
-from malachi_model.checker.model.network.judge import Judge
-from malachi_model.checker.model.network.nodes import Layout, Roles
-from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import Operate, Operation, Response
 from malachi_model.reference.target.values import Address, Membership, RequestId, Segment, Topic

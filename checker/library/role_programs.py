@@ -21,8 +21,8 @@ from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.monitors import ClauseError
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.library import arguments
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, roles_in
-from malachi_model.checker.model.network.revisions import FIRST, LATEST
+from malachi_model.checker.model.network.simulator.nodes import Event, Layout, Node, Roles, roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
 

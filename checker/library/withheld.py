@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
-from malachi_model.checker.model.network.truth import Call, Truth
+from malachi_model.checker.model.network.invariants.truth import Call, Truth
 from malachi_model.reference.target.messages import Operation, Result, TopicCommand
 from malachi_model.reference.target.values import RequestId, Segment
 

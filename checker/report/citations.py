@@ -116,7 +116,7 @@ def code_by_clause(root: Path = ROOT) -> Cited:
 
 def invariants_by_clause(root: Path = ROOT) -> Cited:
     """Map each clause to the invariants that check it, those of the target protocol included."""
-    of_target = sorted(root.glob("checker/model/network/*_invariants.py"))
+    of_target = sorted(root.glob("checker/model/network/invariants/*_invariants.py"))
     return gather_citations(root, (*python_files(root, "spec/laws"), *of_target))
 
 

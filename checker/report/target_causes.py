@@ -10,12 +10,12 @@ from contextlib import suppress
 from dataclasses import dataclass, fields
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.actions import Restart
-from malachi_model.checker.model.network.nodes import Node, Roles, crashed, roles_in
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.revisions import LATEST
-from malachi_model.checker.model.network.simplifying import variant_of
-from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.random.simplifying import variant_of
+from malachi_model.checker.model.network.simulator.actions import Restart
+from malachi_model.checker.model.network.simulator.nodes import Node, Roles, crashed, roles_in
+from malachi_model.checker.model.network.simulator.revisions import LATEST
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.checker.model.sampling.step_differences import (
     Result,
     Stepped,

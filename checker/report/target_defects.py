@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from malachi_model.checker.model.defects.target.seeding import TargetDefect
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import Run, shrink
-from malachi_model.checker.model.network.simplifying import simplified
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.random.random_runs import Run, shrink
+from malachi_model.checker.model.network.random.simplifying import simplified
 from malachi_model.checker.report import target_runs
 from malachi_model.checker.report.sequence_diagrams import sequence_mermaid
 from malachi_model.checker.report.target_diagrams import diagram_of_run

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.model.network.invariants.statements import statement_of
+from malachi_model.checker.model.network.random.random_runs import Run
 
 
 def script_lines(run: Run) -> list[str]:

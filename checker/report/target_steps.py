@@ -13,7 +13,16 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.invariants.harms import cursor_text, offsets_text
+from malachi_model.checker.model.network.invariants.truth import (
+    range_name,
+    request_name,
+    segment_name,
+)
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.random.simplifying import played_by_line
+from malachi_model.checker.model.network.simulator.actions import (
     Action,
     Ask,
     Deliver,
@@ -23,13 +32,8 @@ from malachi_model.checker.model.network.actions import (
     MessageId,
     SetClock,
 )
-from malachi_model.checker.model.network.harms import cursor_text, offsets_text
-from malachi_model.checker.model.network.nodes import Node, crashed
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.simplifying import played_by_line
-from malachi_model.checker.model.network.transport import Played
-from malachi_model.checker.model.network.truth import range_name, request_name, segment_name
+from malachi_model.checker.model.network.simulator.nodes import Node, crashed
+from malachi_model.checker.model.network.simulator.transport import Played
 from malachi_model.checker.report.target_causes import Cause, Mark
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.target import messages as m

@@ -10,7 +10,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import MISSING, fields
 
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.invariants.harms import subject_of
+from malachi_model.checker.model.network.invariants.truth import (
+    Call,
+    disk_name,
+    request_name,
+    results_in,
+    segment_name,
+)
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.random.simplifying import simplified
+from malachi_model.checker.model.network.scopes.scope_runs import run_of
+from malachi_model.checker.model.network.simulator.actions import (
     Ask,
     DamageCopy,
     Drop,
@@ -18,19 +29,8 @@ from malachi_model.checker.model.network.actions import (
     Restart,
     Stop,
 )
-from malachi_model.checker.model.network.harms import subject_of
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.revisions import LATEST
-from malachi_model.checker.model.network.scope_runs import run_of
-from malachi_model.checker.model.network.simplifying import simplified
-from malachi_model.checker.model.network.truth import (
-    Call,
-    disk_name,
-    request_name,
-    results_in,
-    segment_name,
-)
+from malachi_model.checker.model.network.simulator.nodes import Layout
+from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.target_causes import Cause, cause_of
 from malachi_model.checker.report.target_steps import Told, facts_of, numbered_lines, told_steps

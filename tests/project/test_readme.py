@@ -20,7 +20,7 @@ from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.network import copy_invariants
+from malachi_model.checker.model.network.invariants import copy_invariants
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.report.checklist import PARTS

@@ -20,7 +20,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
 ]
 STORE = "reference/target/store.py"
-GUARANTEES = "checker/model/network/guarantees.py"
+GUARANTEES = "checker/model/network/invariants/guarantees.py"
 GUIDE = (ROOT / "docs/guides/prove-a-change.md").read_text("utf-8")
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.prove.target import large_runs
 from malachi_model.checker.prove.target.large_runs import DIMENSIONS, Run, refute_by_runs
 from malachi_model.checker.support.exits import Exit

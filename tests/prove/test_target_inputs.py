@@ -9,7 +9,7 @@ import pytest
 from malachi_model.checker.commands.proofs import after_edit, reaching
 from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.commands.proofs.target import prove_until_refuted
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.prove.branches import branches_of
 from malachi_model.checker.prove.paths import Explorer
 from malachi_model.checker.prove.proof_run import ProofSetup

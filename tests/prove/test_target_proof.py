@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
-from malachi_model.checker.model.network.guarantees import GUARANTEES
+from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import invariant, last_proof, lemmas
 from malachi_model.checker.prove.target.conditions import guarantee_of

@@ -7,7 +7,7 @@ from malachi_model.checker.conform.roles.default_runs import default_names, play
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.conform.roles.programs import Programs
 from malachi_model.checker.conform.roles.serving import RoleServer
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")
 

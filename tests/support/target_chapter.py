@@ -7,9 +7,9 @@ from dataclasses import fields
 from pathlib import Path
 from typing import get_args
 
-from malachi_model.checker.model.network.guarantees import sentence_of
-from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
-from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.invariants.guarantees import sentence_of
+from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.report.citations import CITED, first_paragraph
 from malachi_model.reference.target import messages
 from tests.support.target_pictures import PICTURES

@@ -1,7 +1,7 @@
 """The history of a run of the target protocol, before the judge of client histories."""
 
-from malachi_model.checker.model.network.actions import Ask
-from malachi_model.checker.model.network.service import READER
+from malachi_model.checker.model.network.playing.service import READER
+from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import parse_events
 from malachi_model.checker.observe.histories.of_network import history_of

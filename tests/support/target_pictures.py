@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from malachi_model.checker.model.network.actions import Deliver, Drop, LoseDisk, Stop
+from malachi_model.checker.model.network.simulator.actions import Deliver, Drop, LoseDisk, Stop
 from malachi_model.checker.model.network.wording import message_text
 from malachi_model.checker.report.messages import Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, sequence_svg

@@ -1,8 +1,14 @@
 """A judged cluster of the target protocol, for tests that arrange a race step by step."""
 
-from malachi_model.checker.model.network import stage
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.stage import ROOT, batch, either, kind, small_layout
+from malachi_model.checker.model.network.playing import stage
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    batch,
+    either,
+    kind,
+    small_layout,
+)
 from malachi_model.reference.target.messages import Consume, Describe
 from malachi_model.spec.vocabulary import START, Page, State
 

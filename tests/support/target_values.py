@@ -1,6 +1,6 @@
 """Small values of the target protocol, from which the tests of each role build its states."""
 
-from malachi_model.checker.model.network.nodes import crashed
+from malachi_model.checker.model.network.simulator.nodes import crashed
 from malachi_model.reference.target import topics
 from malachi_model.reference.target.events import Delivery, Start
 from malachi_model.reference.target.messages import Send

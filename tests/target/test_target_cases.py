@@ -12,7 +12,7 @@ from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.target_cases import case_of_run, script_of
-from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.random.random_runs import play_seed
 from malachi_model.checker.support.exits import Exit
 from tests.support.schemas import validator
 

@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.model.findings.bugs import BUGS, HOLES
-from malachi_model.checker.model.network import service
+from malachi_model.checker.model.network.playing import service
 from malachi_model.checker.report.spec_lookup import find
 from malachi_model.reference.hashing import phash2
 from malachi_model.reference.target import messages, values

@@ -12,9 +12,9 @@ from jsonschema import Draft202012Validator
 from malachi_model.checker.conform.roles.envelopes import role_schema
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import codecs
-from malachi_model.checker.model.network.actions import MessageId
 from malachi_model.checker.model.network.codecs import BRIEF, WIRE, Step, alternatives
-from malachi_model.checker.model.network.nodes import Event, Layout
+from malachi_model.checker.model.network.simulator.actions import MessageId
+from malachi_model.checker.model.network.simulator.nodes import Event, Layout
 from malachi_model.reference.target.messages import Holds, Message, Operation, Result, Send
 from malachi_model.reference.target.values import Disk, Segment, Settings
 from malachi_model.spec.maps import Map

@@ -12,8 +12,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.defects.target import catalogue
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.statements import INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import INVARIANTS
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import sentence_of

@@ -17,8 +17,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.defects.target.seeding import arranged
-from malachi_model.checker.model.network.guarantees import GUARANTEES
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling import near_edit
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named

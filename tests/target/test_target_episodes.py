@@ -6,11 +6,14 @@ from typing import Literal
 
 import pytest
 
-from malachi_model.checker.model.network.actions import Deliver, MessageId
-from malachi_model.checker.model.network.mixes import FOCUSES, Dice, draw_mix
-from malachi_model.checker.model.network.new_settings import new_settings, with_new_settings_drawn
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.random.mixes import FOCUSES, Dice, draw_mix
+from malachi_model.checker.model.network.random.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.network.simulator.actions import Deliver, MessageId
+from malachi_model.checker.model.network.simulator.new_settings import (
+    new_settings,
+    with_new_settings_drawn,
+)
 from malachi_model.checker.model.sampling import guided_runs
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.values import Disk, Settings

@@ -9,9 +9,9 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, defects_in
-from malachi_model.checker.model.network.actions import Fire
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.player import Player
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.simulator.actions import Fire
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.lessons import target_lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError

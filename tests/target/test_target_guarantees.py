@@ -6,17 +6,17 @@ import pytest
 
 from malachi_model.checker.model.cases.case_types import Breaks, Heading
 from malachi_model.checker.model.cases.target_cases import case_of_run, run_target_case
-from malachi_model.checker.model.network.actions import LoseDisk
-from malachi_model.checker.model.network.guarantees import GUARANTEES
-from malachi_model.checker.model.network.random_runs import (
+from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
+from malachi_model.checker.model.network.invariants.statements import statement_of
+from malachi_model.checker.model.network.playing.stage import kind
+from malachi_model.checker.model.network.random.random_runs import (
     Run,
     play_script,
     play_seed,
     shrink,
     with_messages_judged,
 )
-from malachi_model.checker.model.network.stage import kind
-from malachi_model.checker.model.network.statements import statement_of
+from malachi_model.checker.model.network.simulator.actions import LoseDisk
 from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from tests.support.target_edits import edited
 from tests.support.target_stage import Stage

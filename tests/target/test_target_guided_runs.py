@@ -5,15 +5,26 @@ import pytest
 from bench.checkouts import ROOT, Checkout
 from bench.guided_runs import measure_in
 from malachi_model.checker.model.defects.target.load_arrangements import busy_healing
-from malachi_model.checker.model.network.actions import DamageCopy, Deliver, LoseDisk, MessageId
-from malachi_model.checker.model.network.forks import forked
-from malachi_model.checker.model.network.mixes import HEALING, Dice, draw_mix
-from malachi_model.checker.model.network.nodes import Roles, roles_in
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import play_script, play_seed
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve
-from malachi_model.checker.model.network.stage import TOPIC, Stage, batch, kind, small_layout
-from malachi_model.checker.model.network.victims import Victims
+from malachi_model.checker.model.network.playing.forks import forked
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.service import BACKLOG_ROUNDS, Serve
+from malachi_model.checker.model.network.playing.stage import (
+    TOPIC,
+    Stage,
+    batch,
+    kind,
+    small_layout,
+)
+from malachi_model.checker.model.network.random.mixes import HEALING, Dice, draw_mix
+from malachi_model.checker.model.network.random.random_runs import play_script, play_seed
+from malachi_model.checker.model.network.random.victims import Victims
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    Deliver,
+    LoseDisk,
+    MessageId,
+)
+from malachi_model.checker.model.network.simulator.nodes import Roles, roles_in
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
 from malachi_model.checker.model.sampling.guided_runs import GuidedRuns, packed

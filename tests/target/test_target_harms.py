@@ -5,8 +5,12 @@ import pickle
 import pytest
 
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.harms import Harm, scattered_offsets_text, subject_of
-from malachi_model.checker.model.network.stage import ROOT
+from malachi_model.checker.model.network.invariants.harms import (
+    Harm,
+    scattered_offsets_text,
+    subject_of,
+)
+from malachi_model.checker.model.network.playing.stage import ROOT
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.vocabulary import SegmentId
 

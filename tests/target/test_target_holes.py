@@ -6,7 +6,7 @@ The stage judges every step. After each situation, the test demands service too.
 import pytest
 
 from malachi_model.checker.model.findings.holes import open_holes
-from malachi_model.checker.model.network.actions import Deliver, Restart, Stop
+from malachi_model.checker.model.network.simulator.actions import Deliver, Restart, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
     AddVnode,

@@ -4,9 +4,9 @@ from malachi_model.checker.model.defects.target.arrangements import (
     acknowledge_without_one,
     first_replicas,
 )
-from malachi_model.checker.model.network.actions import LoseDisk
-from malachi_model.checker.model.network.random_runs import play_script
-from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.random.random_runs import play_script
+from malachi_model.checker.model.network.simulator.actions import LoseDisk
 from malachi_model.reference.target.messages import CheckHealth, Unavailable
 from malachi_model.spec.vocabulary import Placement
 from tests.support.target_edits import edited

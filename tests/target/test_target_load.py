@@ -7,15 +7,15 @@ import pytest
 
 from malachi_model.checker.commands.core.protocols import TARGET_RUNS, Level
 from malachi_model.checker.model.cases.target_cases import why_impossible
-from malachi_model.checker.model.network import judge
-from malachi_model.checker.model.network.actions import Stop
-from malachi_model.checker.model.network.nodes import roles_in
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import play_script, play_seed
-from malachi_model.checker.model.network.revisions import LATEST
-from malachi_model.checker.model.network.service import LATER_OPTIONS, Serve
-from malachi_model.checker.model.network.stage import small_layout
-from malachi_model.checker.model.network.terms import CURRENT
+from malachi_model.checker.model.network.invariants import judge
+from malachi_model.checker.model.network.invariants.terms import CURRENT
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.service import LATER_OPTIONS, Serve
+from malachi_model.checker.model.network.playing.stage import small_layout
+from malachi_model.checker.model.network.random.random_runs import play_script, play_seed
+from malachi_model.checker.model.network.simulator.actions import Stop
+from malachi_model.checker.model.network.simulator.nodes import roles_in
+from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.reference.target.messages import Consume
 from malachi_model.reference.target.values import Policy
 from tests.support.target_edits import edited

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Stop
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.player import BreachError
-from malachi_model.checker.model.network.random_runs import play_script
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.statements import INVARIANTS
-from malachi_model.checker.model.network.terms import REVISION_1
+from malachi_model.checker.model.network.invariants.statements import INVARIANTS
+from malachi_model.checker.model.network.invariants.terms import REVISION_1
+from malachi_model.checker.model.network.playing.player import BreachError
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.random.random_runs import play_script
+from malachi_model.checker.model.network.simulator.actions import DamageCopy, LoseDisk, Stop
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target.messages import (
     AddBroker,

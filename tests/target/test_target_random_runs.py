@@ -6,11 +6,11 @@ import pytest
 
 from malachi_model.checker.commands.core.check_run import TARGET_RUNS
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.nodes import roles_in
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.races import RACES
-from malachi_model.checker.model.network.random_runs import draw_run, play_seed
-from malachi_model.checker.model.network.revisions import FIRST, has_class
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.races import RACES
+from malachi_model.checker.model.network.random.random_runs import draw_run, play_seed
+from malachi_model.checker.model.network.simulator.nodes import roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST, has_class
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.branches import LISTED, all_branches_reached

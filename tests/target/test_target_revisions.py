@@ -25,14 +25,19 @@ from malachi_model.checker.model.network.codecs import (
     alternatives,
     target_schema,
 )
-from malachi_model.checker.model.network.nodes import Layout, crashed, first_nodes, roles_in
-from malachi_model.checker.model.network.revisions import (
+from malachi_model.checker.model.network.simulator.nodes import (
+    Layout,
+    crashed,
+    first_nodes,
+    roles_in,
+)
+from malachi_model.checker.model.network.simulator.revisions import (
     LATEST,
     REVISIONS,
     classes_added_since,
     has_field,
 )
-from malachi_model.checker.model.network.transport import Network
+from malachi_model.checker.model.network.simulator.transport import Network
 from malachi_model.checker.search.fingerprints import Fingerprints
 from malachi_model.checker.support.checkouts import FROZEN, INSTALLED, path_in_model
 from malachi_model.checker.support.exits import Exit

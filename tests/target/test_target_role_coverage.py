@@ -7,10 +7,10 @@ import pytest
 
 from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.network import role_coverage
-from malachi_model.checker.model.network.bounds import Bounds, LineError
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.scope_model import build_model
+from malachi_model.checker.model.network.scopes import role_coverage
+from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.network.scopes.scope_model import build_model
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named

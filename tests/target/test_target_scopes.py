@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.network.bounds import Bounds, LineError
-from malachi_model.checker.model.network.ghosts import SAFETY
-from malachi_model.checker.model.network.judge import SAFETY_INVARIANTS
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.operator_invariants import OPERATOR_INVARIANTS
-from malachi_model.checker.model.network.random_runs import play_script
-from malachi_model.checker.model.network.scope_model import build_model
-from malachi_model.checker.model.network.scope_runs import harm_of, run_of
+from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.invariants.operator_invariants import OPERATOR_INVARIANTS
+from malachi_model.checker.model.network.random.random_runs import play_script
+from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.network.scopes.ghosts import SAFETY
+from malachi_model.checker.model.network.scopes.scope_model import build_model
+from malachi_model.checker.model.network.scopes.scope_runs import harm_of, run_of
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.model.scopes.scopes_file import mistakes_in, network_table

@@ -4,10 +4,19 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import play_script, play_seed, serve_after
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, Serve, Service
+from malachi_model.checker.model.network.playing.service import BACKLOG_ROUNDS, Serve, Service
+from malachi_model.checker.model.network.random.random_runs import (
+    play_script,
+    play_seed,
+    serve_after,
+)
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    LoseDisk,
+    Restart,
+    Stop,
+)
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import (

@@ -5,7 +5,12 @@ The target protocol survives each. The stage judges every step, and `serve` dema
 
 import pytest
 
-from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    LoseDisk,
+    Restart,
+    Stop,
+)
 from malachi_model.reference.target.messages import (
     AddVnode,
     Commit,

@@ -7,10 +7,10 @@ import pytest
 
 from malachi_model.checker.commands.core import random_runs, simulate_clusters
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.network.costs import costs_of
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.races import RACES
-from malachi_model.checker.model.network.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.network.playing.races import RACES
+from malachi_model.checker.model.network.random.random_runs import play_script, play_seed, shrink
+from malachi_model.checker.model.network.simulator.costs import costs_of
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling.campaign import TargetSampler
 from malachi_model.checker.model.scopes.parallel_searches import SWITCH, Searches
 from malachi_model.checker.support.exits import Exit

@@ -13,11 +13,11 @@ from bench.design_changes import PATCHES
 from bench.pinned_patches import patched
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import Ask
-from malachi_model.checker.model.network.nodes import OldTopic
-from malachi_model.checker.model.network.random_runs import play_script, shrink
-from malachi_model.checker.model.network.simplifying import simplified
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, small_layout
+from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, small_layout
+from malachi_model.checker.model.network.random.random_runs import play_script, shrink
+from malachi_model.checker.model.network.random.simplifying import simplified
+from malachi_model.checker.model.network.simulator.actions import Ask
+from malachi_model.checker.model.network.simulator.nodes import OldTopic
 from malachi_model.checker.report.edited_code import Ran, edited_code_lines
 from malachi_model.checker.report.target_causes import cause_of, program_cause
 from malachi_model.checker.report.target_stories import counterexample_lines, story_lines
@@ -29,10 +29,10 @@ from malachi_model.spec.maps import Map
 EARLY_ACK = target_defect_named("T05")
 NUMBERS = re.compile(r" *(\d+)(?:-(\d+))?\. ")
 RETIRED_LOG_OMITTED = """
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.player import BreachError
-from malachi_model.checker.model.network.simplifying import simplified
-from malachi_model.checker.model.network.stage import ROOT, Stage, small_layout
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.playing.player import BreachError
+from malachi_model.checker.model.network.random.simplifying import simplified
+from malachi_model.checker.model.network.playing.stage import ROOT, Stage, small_layout
 from malachi_model.checker.report.target_stories import counterexample_lines
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Consume

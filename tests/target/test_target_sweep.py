@@ -1,6 +1,6 @@
 """An order to remove a copy goes to a broker, whose disk may be newer than its inventory."""
 
-from malachi_model.checker.model.network.actions import LoseDisk
+from malachi_model.checker.model.network.simulator.actions import LoseDisk
 from tests.support.target_stage import Stage, kind
 
 

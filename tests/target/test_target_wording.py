@@ -6,11 +6,17 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import Action, Deliver, Drop, Elapse, LoseDisk
-from malachi_model.checker.model.network.nodes import Layout, OldTopic
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import play_seed
-from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.invariants.truth import Breach
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.simulator.actions import (
+    Action,
+    Deliver,
+    Drop,
+    Elapse,
+    LoseDisk,
+)
+from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic
 from malachi_model.checker.report.sequence_diagrams import sequence_mermaid, sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
 from malachi_model.reference.target import messages as m

@@ -16,18 +16,18 @@ from malachi_model.checker.commands.core import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.shared_check import ScopeSearch
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.bounds import Bounds
-from malachi_model.checker.model.network.ghosts import SAFETY
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.plain_scope import TargetScope
-from malachi_model.checker.model.network.random_runs import play_script
-from malachi_model.checker.model.network.scope_model import build_model
-from malachi_model.checker.model.network.scope_runs import (
+from malachi_model.checker.model.network.random.random_runs import play_script
+from malachi_model.checker.model.network.scopes.bounds import Bounds
+from malachi_model.checker.model.network.scopes.ghosts import SAFETY
+from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
+from malachi_model.checker.model.network.scopes.scope_model import build_model
+from malachi_model.checker.model.network.scopes.scope_runs import (
     IN_RUNS_ONLY,
     THEN_SERVICE,
     harm_of,
     run_of,
 )
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.network.uncut import phases
 from malachi_model.checker.model.network.uncut.excerpts import (
     LastItem,

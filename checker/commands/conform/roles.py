@@ -54,8 +54,8 @@ from malachi_model.checker.model.defects.target.catalogue import (
     defect_roles_in,
     target_defect_named,
 )
-from malachi_model.checker.model.network.actions import Elapse, Restart
-from malachi_model.checker.model.network.revisions import LATEST
+from malachi_model.checker.model.network.simulator.actions import Elapse, Restart
+from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.inputs import files_below

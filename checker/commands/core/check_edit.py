@@ -191,7 +191,8 @@ class EditCheck:
         yield "Warning: the edited code sends a message that does not keep its guarantee."
         yield f"  In one run, {self.false_guarantee}."
         yield "  Receivers and the proof rely on that guarantee, so the edit may do harm that the"
-        yield "  runs have missed. If you mean it, change checker/model/network/guarantees.py too."
+        yield "  runs have missed. If you mean it, change the guarantee too, which is in"
+        yield "  checker/model/network/invariants/guarantees.py."
 
     def _advice(self) -> Iterator[str]:
         if self.outcome == "changed" and (clauses := self.edit.clauses()):

@@ -22,7 +22,7 @@ from malachi_model.checker.versions.snapshots import Snapshot
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.check_edit import EditCheck
-    from malachi_model.checker.model.network.role_coverage import RoleCoverage
+    from malachi_model.checker.model.network.scopes.role_coverage import RoleCoverage
     from malachi_model.checker.report.expectations import DefectsAndFindings, ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit

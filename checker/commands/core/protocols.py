@@ -190,7 +190,7 @@ class _Repaired(_OfCalls):
 
 class _Target(Protocol):
     def save_counterexample(self, folder: Path, name: str, scope: Scope, trace: Trace) -> None:
-        from malachi_model.checker.model.network.scope_runs import run_of
+        from malachi_model.checker.model.network.scopes.scope_runs import run_of
         from malachi_model.checker.report.target_runs import save_run
 
         save_run(folder, run_of(scope.build(), trace), name, scope.sentence)

@@ -13,11 +13,11 @@ from typing import Any, ClassVar, NamedTuple
 from malachi_model.checker.commands.core.check_report import edit_lines, failure_lines
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.network.costs import MEASURES
-from malachi_model.checker.model.network.races import RACES
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.scope_runs import format_state, model_of_run, run_of
-from malachi_model.checker.model.network.simplifying import simplified
+from malachi_model.checker.model.network.playing.races import RACES
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.random.simplifying import simplified
+from malachi_model.checker.model.network.scopes.scope_runs import format_state, model_of_run, run_of
+from malachi_model.checker.model.network.simulator.costs import MEASURES
 from malachi_model.checker.model.sampling.campaign import (
     ClusterSampler,
     Sample,

@@ -4,15 +4,17 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import (
+from malachi_model.checker.model.network.invariants.message_judge import (
+    each_message_keeps_its_guarantee,
+)
+from malachi_model.checker.model.network.invariants.truth import Breach
+from malachi_model.checker.model.network.random.random_runs import (
     Run,
     play_seed,
     shrink,
 )
-from malachi_model.checker.model.network.simplifying import simplified
-from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.random.simplifying import simplified
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.model.sampling.near_edit import NearEdit
 from malachi_model.checker.model.sampling.target_watcher import TargetWatcher

@@ -7,7 +7,7 @@ import orjson
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.calls.wire_codecs import Codec, memoize
 from malachi_model.checker.model.network.codecs import Codecs
-from malachi_model.checker.model.network.revisions import REVISIONS
+from malachi_model.checker.model.network.simulator.revisions import REVISIONS
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.target.messages import CopyReport
 from malachi_model.reference.target.values import Disk, Log, RequestId, Segment, Settings, Topic

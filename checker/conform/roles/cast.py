@@ -11,7 +11,13 @@ from malachi_model.checker.conform.roles.monitors import Monitor, ProgramNode
 from malachi_model.checker.conform.roles.programs import Programs, role_of
 from malachi_model.checker.conform.roles.shadows import StoreShadow
 from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles, first_nodes
+from malachi_model.checker.model.network.simulator.nodes import (
+    Event,
+    Layout,
+    Node,
+    Roles,
+    first_nodes,
+)
 from malachi_model.reference.target.events import Damage, Start
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.store import BLANK, Store, blank

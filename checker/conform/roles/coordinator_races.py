@@ -11,7 +11,16 @@ from malachi_model.checker.model.defects.target.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.playing.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    TOPIC,
+    Stage,
+    batch,
+    either,
+    kind,
+)
+from malachi_model.checker.model.network.simulator.actions import (
     DamageCopy,
     Elapse,
     Fire,
@@ -19,15 +28,6 @@ from malachi_model.checker.model.network.actions import (
     Restart,
     SetClock,
     Stop,
-)
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS, RECOVERY_ROUNDS
-from malachi_model.checker.model.network.stage import (
-    ROOT,
-    TOPIC,
-    Stage,
-    batch,
-    either,
-    kind,
 )
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy

@@ -13,9 +13,9 @@ from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNod
 from malachi_model.checker.conform.roles.positions import name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import comparison
-from malachi_model.checker.model.network.nodes import Event, Node
-from malachi_model.checker.model.network.revisions import module_in
-from malachi_model.checker.model.network.service import BACKLOG_ROUNDS
+from malachi_model.checker.model.network.playing.service import BACKLOG_ROUNDS
+from malachi_model.checker.model.network.simulator.nodes import Event, Node
+from malachi_model.checker.model.network.simulator.revisions import module_in
 from malachi_model.reference.placing import domains_covered
 from malachi_model.reference.target import coordinator
 from malachi_model.reference.target import messages as m

@@ -10,8 +10,13 @@ from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.network.codecs import TAG, WIRE, Codecs, alternatives
-from malachi_model.checker.model.network.nodes import Event
-from malachi_model.checker.model.network.revisions import FIRST, LATEST, REVISIONS, why_unknown
+from malachi_model.checker.model.network.simulator.nodes import Event
+from malachi_model.checker.model.network.simulator.revisions import (
+    FIRST,
+    LATEST,
+    REVISIONS,
+    why_unknown,
+)
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
 from malachi_model.reference.target.values import Address, Settings

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.programs import event_text
-from malachi_model.checker.model.network.nodes import Event, Node, roles_in
-from malachi_model.checker.model.network.revisions import FIRST
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST
 from malachi_model.checker.model.network.wording import envelope_text
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery

@@ -13,9 +13,8 @@ from malachi_model.checker.model.defects.target.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import Ask, DamageCopy, LoseDisk, Restart, Stop
-from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
-from malachi_model.checker.model.network.stage import (
+from malachi_model.checker.model.network.playing.service import RECOVERY_ROUNDS
+from malachi_model.checker.model.network.playing.stage import (
     ROOT,
     TOKENS,
     TOPIC,
@@ -25,6 +24,13 @@ from malachi_model.checker.model.network.stage import (
     either,
     kind,
     small_layout,
+)
+from malachi_model.checker.model.network.simulator.actions import (
+    Ask,
+    DamageCopy,
+    LoseDisk,
+    Restart,
+    Stop,
 )
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.hashing import position_of

@@ -12,8 +12,14 @@ from itertools import count
 
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE
 from malachi_model.checker.model.defects.target.seeding import Arrangement
-from malachi_model.checker.model.network.actions import Restart
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, StageError, small_layout
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    TOPIC,
+    Stage,
+    StageError,
+    small_layout,
+)
+from malachi_model.checker.model.network.simulator.actions import Restart
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.vnodes import RING_BITS

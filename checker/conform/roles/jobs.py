@@ -17,8 +17,8 @@ from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNod
 from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.conform.roles.shadows import cause_of, comparison
-from malachi_model.checker.model.network.nodes import Event, Node
-from malachi_model.checker.model.network.service import RECOVERY_ROUNDS
+from malachi_model.checker.model.network.playing.service import RECOVERY_ROUNDS
+from malachi_model.checker.model.network.simulator.nodes import Event, Node
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick

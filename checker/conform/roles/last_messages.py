@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterator
 
 from malachi_model.checker.conform.roles.evidence import whole_request
-from malachi_model.checker.model.network.actions import Deliver, Envelope
-from malachi_model.checker.model.network.harms import Subject
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.truth import request_name, segment_name
+from malachi_model.checker.model.network.invariants.harms import Subject
+from malachi_model.checker.model.network.invariants.truth import request_name, segment_name
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.simulator.actions import Deliver, Envelope
 from malachi_model.checker.model.network.wording import message_text, segment_text
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Address, RequestId

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from malachi_model.checker.model.network.nodes import Event, Node
+from malachi_model.checker.model.network.simulator.nodes import Event, Node
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker

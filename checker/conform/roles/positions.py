@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from malachi_model.checker.model.calls.terms import to_json_bytes
 from malachi_model.checker.model.network.codecs import WIRE
-from malachi_model.checker.model.network.truth import range_name
+from malachi_model.checker.model.network.invariants.truth import range_name
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target.ring import Subject, owner_of

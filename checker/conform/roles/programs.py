@@ -22,10 +22,10 @@ from malachi_model.checker.conform.roles.envelopes import (
 )
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.nodes import Event, Node, first_nodes
-from malachi_model.checker.model.network.revisions import FIRST
-from malachi_model.checker.model.network.stage import small_layout
-from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.invariants.truth import segment_name
+from malachi_model.checker.model.network.playing.stage import small_layout
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, first_nodes
+from malachi_model.checker.model.network.simulator.revisions import FIRST
 from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address, Settings

@@ -6,8 +6,15 @@ from malachi_model.checker.model.defects.target import arrangements
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE, BIND, FIRST
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    TOPIC,
+    Stage,
+    batch,
+    either,
+    kind,
+)
+from malachi_model.checker.model.network.simulator.actions import DamageCopy, LoseDisk, Restart
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Disk, Policy, Span
 from malachi_model.spec.commands import (

@@ -7,12 +7,12 @@ from typing import Any
 
 from malachi_model.checker.conform import real_values
 from malachi_model.checker.conform.real_values import draw_number
-from malachi_model.checker.model.network.actions import Ask, Elapse
-from malachi_model.checker.model.network.mixes import NAMES, Dice, Mix
-from malachi_model.checker.model.network.nodes import Layout, OldTopic
-from malachi_model.checker.model.network.service import CLIENTS
-from malachi_model.checker.model.network.stage import Stage
-from malachi_model.checker.model.network.workload import Contents
+from malachi_model.checker.model.network.playing.service import CLIENTS
+from malachi_model.checker.model.network.playing.stage import Stage
+from malachi_model.checker.model.network.playing.workload import Contents
+from malachi_model.checker.model.network.random.mixes import NAMES, Dice, Mix
+from malachi_model.checker.model.network.simulator.actions import Ask, Elapse
+from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Describe
 from malachi_model.reference.target.values import Disk, Policy, RequestId

@@ -24,8 +24,8 @@ from malachi_model.checker.model.calls.terms import (
     to_json_line,
 )
 from malachi_model.checker.model.network.codecs import field_types
-from malachi_model.checker.model.network.nodes import Node, Roles, roles_in
-from malachi_model.checker.model.network.revisions import LATEST, class_in
+from malachi_model.checker.model.network.simulator.nodes import Node, Roles, roles_in
+from malachi_model.checker.model.network.simulator.revisions import LATEST, class_in
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Damage, Delivery

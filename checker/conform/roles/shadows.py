@@ -14,8 +14,8 @@ from malachi_model.checker.conform.roles.envelopes import body_of
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.model.calls.terms import Term, to_json_bytes
-from malachi_model.checker.model.network.nodes import Event, roles_in
-from malachi_model.checker.model.network.revisions import FIRST
+from malachi_model.checker.model.network.simulator.nodes import Event, roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST
 from malachi_model.checker.model.network.wording import envelope_text
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.target import messages as m

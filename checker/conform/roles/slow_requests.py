@@ -6,11 +6,17 @@ segments, sources and rounds, and views in any order.
 """
 
 from malachi_model.checker.conform.roles.real_clusters import RealContents
-from malachi_model.checker.model.network.actions import MessageId, Restart
-from malachi_model.checker.model.network.mixes import Dice, kinds_for
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.stage import TOPIC, Fates, Stage, kind, small_layout
-from malachi_model.checker.model.network.workload import Workload
+from malachi_model.checker.model.network.playing.stage import (
+    TOPIC,
+    Fates,
+    Stage,
+    kind,
+    small_layout,
+)
+from malachi_model.checker.model.network.playing.workload import Workload
+from malachi_model.checker.model.network.random.mixes import Dice, kinds_for
+from malachi_model.checker.model.network.simulator.actions import MessageId, Restart
+from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Operation
 from malachi_model.reference.target.values import Policy, RequestId

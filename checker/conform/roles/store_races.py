@@ -6,13 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.conform.roles.races import races_in
 from malachi_model.checker.model.defects.target.arrangements import first_replicas
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import (
-    DamageCopy,
-    Restart,
-    Stop,
-)
-from malachi_model.checker.model.network.nodes import OldTopic
-from malachi_model.checker.model.network.stage import (
+from malachi_model.checker.model.network.playing.stage import (
     TOPIC,
     Stage,
     batch,
@@ -20,6 +14,12 @@ from malachi_model.checker.model.network.stage import (
     kind,
     small_layout,
 )
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    Restart,
+    Stop,
+)
+from malachi_model.checker.model.network.simulator.nodes import OldTopic
 from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from malachi_model.reference.target.values import Span
 from malachi_model.spec.commands import (

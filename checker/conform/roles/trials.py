@@ -24,26 +24,26 @@ from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import why_impossible, why_not_read
 from malachi_model.checker.model.defects.target.seeding import Arrangement
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import Action, Ask, DamageCopy, Elapse
 from malachi_model.checker.model.network.codecs import WIRE_OF, Step
-from malachi_model.checker.model.network.harms import subject_of
-from malachi_model.checker.model.network.mixes import Dice
-from malachi_model.checker.model.network.nodes import Layout, roles_in
-from malachi_model.checker.model.network.player import BreachError, Player
-from malachi_model.checker.model.network.random_runs import (
+from malachi_model.checker.model.network.invariants.harms import subject_of
+from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import statement_of
+from malachi_model.checker.model.network.playing.player import BreachError, Player
+from malachi_model.checker.model.network.playing.service import Serve, Service
+from malachi_model.checker.model.network.playing.stage import Stage, StageError, small_layout
+from malachi_model.checker.model.network.random.mixes import Dice
+from malachi_model.checker.model.network.random.random_runs import (
     Line,
     Run,
     draw_run,
     drawer_of,
     take_loosely,
 )
-from malachi_model.checker.model.network.revisions import FIRST, LATEST, has_class
-from malachi_model.checker.model.network.service import Serve, Service
-from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.simplifying import Simplifier, Variant
-from malachi_model.checker.model.network.stage import Stage, StageError, small_layout
-from malachi_model.checker.model.network.statements import statement_of
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.random.simplifying import Simplifier, Variant
+from malachi_model.checker.model.network.simulator.actions import Action, Ask, DamageCopy, Elapse
+from malachi_model.checker.model.network.simulator.nodes import Layout, roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST, has_class
+from malachi_model.checker.model.network.simulator.transport import Played
 from malachi_model.checker.report.target_causes import program_cause
 from malachi_model.checker.report.target_stories import story_lines
 from malachi_model.checker.support.shrinking import Shrinker

@@ -15,16 +15,7 @@ from malachi_model.checker.model.defects.target.arrangements import (
     commit,
 )
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.actions import (
-    Ask,
-    DamageCopy,
-    Elapse,
-    LoseDisk,
-    Restart,
-)
-from malachi_model.checker.model.network.nodes import OldTopic
-from malachi_model.checker.model.network.revisions import FIRST as FIRST_REVISION
-from malachi_model.checker.model.network.stage import (
+from malachi_model.checker.model.network.playing.stage import (
     ROOT,
     TOPIC,
     Stage,
@@ -33,6 +24,15 @@ from malachi_model.checker.model.network.stage import (
     kind,
     small_layout,
 )
+from malachi_model.checker.model.network.simulator.actions import (
+    Ask,
+    DamageCopy,
+    Elapse,
+    LoseDisk,
+    Restart,
+)
+from malachi_model.checker.model.network.simulator.nodes import OldTopic
+from malachi_model.checker.model.network.simulator.revisions import FIRST as FIRST_REVISION
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Disk, Policy, RequestId, Span

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from malachi_model.checker.conform.roles.races import races_in
 from malachi_model.checker.model.defects.target.arrangements import ADD_VNODE, KEEPS_NOTHING
 from malachi_model.checker.model.defects.target.seeding import Arrangement, arranged
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, kind
+from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, Stage, kind
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.commands import (

@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
-from malachi_model.checker.model.network.nodes import Event
-from malachi_model.checker.model.network.revisions import has_field, module_in
-from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.invariants.truth import segment_name
+from malachi_model.checker.model.network.simulator.nodes import Event
+from malachi_model.checker.model.network.simulator.revisions import has_field, module_in
 from malachi_model.checker.model.network.wording import segment_text
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import placement, vnode

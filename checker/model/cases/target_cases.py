@@ -15,22 +15,18 @@ from malachi_model.checker.model.defects.target.catalogue import (
     defect_roles_in,
     target_defect_named,
 )
-from malachi_model.checker.model.network import actions, wording
+from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.codecs import BRIEF_OF, Step, message_id_text
-from malachi_model.checker.model.network.copy_invariants import excess_losses
-from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
-from malachi_model.checker.model.network.nodes import Layout, Roles, roles_in
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.revisions import (
-    FIRST,
-    classes_added_since,
-    too_new,
-    why_unknown,
+from malachi_model.checker.model.network.invariants.copy_invariants import excess_losses
+from malachi_model.checker.model.network.invariants.message_judge import (
+    each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.role_errors import playing
-from malachi_model.checker.model.network.service import (
+from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import statement_of
+from malachi_model.checker.model.network.invariants.truth import request_name, segment_name
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.role_errors import playing
+from malachi_model.checker.model.network.playing.service import (
     CLIENTS,
     LATER_OPTIONS,
     READER,
@@ -38,9 +34,16 @@ from malachi_model.checker.model.network.service import (
     Serve,
     Service,
 )
-from malachi_model.checker.model.network.statements import statement_of
-from malachi_model.checker.model.network.truth import request_name, segment_name
-from malachi_model.checker.model.network.workload import KINDS
+from malachi_model.checker.model.network.playing.workload import KINDS
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.simulator import actions
+from malachi_model.checker.model.network.simulator.nodes import Layout, Roles, roles_in
+from malachi_model.checker.model.network.simulator.revisions import (
+    FIRST,
+    classes_added_since,
+    too_new,
+    why_unknown,
+)
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import controlplane
 from malachi_model.reference.target.messages import AddBroker, Parts, Produce, Result

@@ -2,11 +2,15 @@
 
 The network delivers, loses and repeats messages, fires timers, crashes nodes and destroys disks. It
 knows no rule of the protocol, and changes no message. The invariants see everything, and tell the
-roles nothing. These modules are the best ones to begin with:
+roles nothing. Each folder builds on those above it in this list:
 
-- `transport` is the network, and `actions` lists what can happen in it.
-- `player` runs one action after the other, and `judge` checks the `*_invariants` after each.
-- `random_runs` draws a run from a seed, and shrinks a run that fails.
-- `plain_scope` and `links` turn a small cluster into a model for an exhaustive search.
-- `guarantees` says what each message may be relied on for, which is the basis of the proof.
+- `simulator` is the network itself: its nodes, and the actions that can happen in it.
+- `invariants` says what must never go wrong, and what has to happen in the end.
+- `playing` runs one action after the other, and checks the invariants after each.
+- `random` draws a run from a seed, and shrinks a run that fails.
+- `scopes` turns a small cluster into a model for an exhaustive search.
+- `uncut` searches the scopes with arbitrary message loss, delay and duplication.
+
+The two modules beside them write messages and actions down: `wording` for people, and `codecs` as
+JSON.
 """

@@ -21,9 +21,10 @@ from malachi_model.checker.model.calls import terms, wire_codecs
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_codecs import Codec
-from malachi_model.checker.model.network.actions import Action, MessageId
-from malachi_model.checker.model.network.nodes import Event, Layout
-from malachi_model.checker.model.network.revisions import (
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.simulator.actions import Action, MessageId
+from malachi_model.checker.model.network.simulator.nodes import Event, Layout
+from malachi_model.checker.model.network.simulator.revisions import (
     FIRST,
     LATEST,
     REVISIONS,
@@ -31,7 +32,6 @@ from malachi_model.checker.model.network.revisions import (
     has_field,
     too_new,
 )
-from malachi_model.checker.model.network.service import Serve
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.events import Delivery

@@ -10,20 +10,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import MISSING, fields
 from textwrap import shorten
 
-from malachi_model.checker.model.network import actions as acts
-from malachi_model.checker.model.network.harms import cursor_text, offsets_text
-from malachi_model.checker.model.network.new_settings import new_settings
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.revisions import FIRST, LATEST
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.transport import Network, Played
-from malachi_model.checker.model.network.truth import (
+from malachi_model.checker.model.network.invariants.harms import cursor_text, offsets_text
+from malachi_model.checker.model.network.invariants.truth import (
     Breach,
     disk_name,
     range_name,
     request_name,
     segment_name,
 )
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.simulator import actions as acts
+from malachi_model.checker.model.network.simulator.new_settings import new_settings
+from malachi_model.checker.model.network.simulator.nodes import Layout
+from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.checker.support.differences import Names, shown
 from malachi_model.checker.support.wording import counted, printable, step_lines
 from malachi_model.reference.target import messages as m

@@ -21,10 +21,10 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.network.actions import Ask
-from malachi_model.checker.model.network.costs import Costs, costs_of
-from malachi_model.checker.model.network.nodes import Roles
-from malachi_model.checker.model.network.random_runs import Run, play_seed, shrink
+from malachi_model.checker.model.network.random.random_runs import Run, play_seed, shrink
+from malachi_model.checker.model.network.simulator.actions import Ask
+from malachi_model.checker.model.network.simulator.costs import Costs, costs_of
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused

@@ -16,14 +16,14 @@ from collections import Counter
 from dataclasses import fields, replace
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.actions import Action, Envelope, MessageId
-from malachi_model.checker.model.network.message_judge import (
+from malachi_model.checker.model.network.invariants.message_judge import (
     RunHistory,
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
-from malachi_model.checker.model.network.player import BreachError, Player
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.playing.player import BreachError, Player
+from malachi_model.checker.model.network.simulator.actions import Action, Envelope, MessageId
+from malachi_model.checker.model.network.simulator.nodes import Event, Layout, Node, Roles
+from malachi_model.checker.model.network.simulator.transport import Played
 from malachi_model.checker.model.sampling.step_differences import Result, Stepped, result_of
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from random import Random
 
-from malachi_model.checker.model.network.new_settings import new_settings
-from malachi_model.checker.model.network.nodes import Layout
-from malachi_model.checker.model.network.workload import Contents
+from malachi_model.checker.model.network.playing.workload import Contents
+from malachi_model.checker.model.network.simulator.new_settings import new_settings
+from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.vocabulary import Record
 

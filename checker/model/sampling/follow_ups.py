@@ -26,7 +26,13 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto
 from itertools import combinations, count
 
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.playing.rounds import ROUND_MS
+from malachi_model.checker.model.network.playing.service import Serve, Service
+from malachi_model.checker.model.network.playing.workload import KINDS
+from malachi_model.checker.model.network.random.mixes import Dice, Mix, kinds_for
+from malachi_model.checker.model.network.random.traffic import LONGEST_FLOW
+from malachi_model.checker.model.network.random.victims import Victims
+from malachi_model.checker.model.network.simulator.actions import (
     Action,
     Ask,
     Deliver,
@@ -38,12 +44,6 @@ from malachi_model.checker.model.network.actions import (
     SetClock,
     Stop,
 )
-from malachi_model.checker.model.network.mixes import Dice, Mix, kinds_for
-from malachi_model.checker.model.network.rounds import ROUND_MS
-from malachi_model.checker.model.network.service import Serve, Service
-from malachi_model.checker.model.network.traffic import LONGEST_FLOW
-from malachi_model.checker.model.network.victims import Victims
-from malachi_model.checker.model.network.workload import KINDS
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer
 from malachi_model.checker.model.sampling.edit_sizes import Sizes
 from malachi_model.checker.model.sampling.stale_news import draw_stale_news, once_more

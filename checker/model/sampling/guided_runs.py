@@ -20,20 +20,20 @@ from functools import cache
 from typing import NamedTuple
 
 from malachi_model.checker.model.defects.target.seeding import Arrangement
-from malachi_model.checker.model.network.actions import Action, Ask
-from malachi_model.checker.model.network.episodes import Episodes
-from malachi_model.checker.model.network.forks import forked
-from malachi_model.checker.model.network.mixes import FOCUSES, Dice, Mix, draw_mix
-from malachi_model.checker.model.network.nodes import Layout, Roles
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import (
+from malachi_model.checker.model.network.playing.forks import forked
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.role_errors import playing
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.random.episodes import Episodes
+from malachi_model.checker.model.network.random.mixes import FOCUSES, Dice, Mix, draw_mix
+from malachi_model.checker.model.network.random.random_runs import (
     Run,
     draw_run,
     drawer_of,
     play_script_on,
 )
-from malachi_model.checker.model.network.role_errors import playing
-from malachi_model.checker.model.network.service import Serve
+from malachi_model.checker.model.network.simulator.actions import Action, Ask
+from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
 from malachi_model.checker.model.sampling.follow_ups import FollowUp

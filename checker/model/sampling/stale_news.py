@@ -9,8 +9,8 @@ make them agree. So *stale news* is the same kind of message from every sender, 
 from collections.abc import Sequence
 from random import Random
 
-from malachi_model.checker.model.network.actions import Deliver, MessageId
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.simulator.actions import Deliver, MessageId
+from malachi_model.checker.model.network.simulator.transport import Played
 from malachi_model.reference.target.values import Address
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import fields
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.nodes import Node
+from malachi_model.checker.model.network.simulator.nodes import Node
 from malachi_model.checker.model.network.wording import NAMES, envelope_text, value_text
 from malachi_model.checker.model.sampling.near_edit import Difference
 from malachi_model.checker.support.differences import differences

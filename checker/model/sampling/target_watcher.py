@@ -18,8 +18,9 @@ from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from random import Random
 from typing import get_args
 
-from malachi_model.checker.model.network import nodes
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.random.random_runs import Run, play_script, shrink
+from malachi_model.checker.model.network.simulator import nodes
+from malachi_model.checker.model.network.simulator.actions import (
     Action,
     DamageCopy,
     Deliver,
@@ -28,9 +29,8 @@ from malachi_model.checker.model.network.actions import (
     LoseDisk,
     Restart,
 )
-from malachi_model.checker.model.network.nodes import Event, Node, Roles
-from malachi_model.checker.model.network.random_runs import Run, play_script, shrink
-from malachi_model.checker.model.network.transport import Played
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, Roles
+from malachi_model.checker.model.network.simulator.transport import Played
 from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.model.sampling.compared_runs import (
     Compared,

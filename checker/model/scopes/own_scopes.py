@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.findings.holes import CAUSES, open_holes
 from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.network.scopes.bounds import Bounds
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.building import build_model, reject_impossible_faults
 from malachi_model.checker.model.scopes.idle_faults import idle_faults

@@ -23,7 +23,7 @@ from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.versions.probes import Probe
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.network.role_coverage import RoleCoverage
+    from malachi_model.checker.model.network.scopes.role_coverage import RoleCoverage
     from malachi_model.checker.model.sampling.campaign import Sample, Tally
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
@@ -90,7 +90,7 @@ class Searches(ExitStack):
         from malachi_model.checker.model.scopes.building import build_model  # noqa: PLC0415 - slow to import
 
         # The target's code is in the keys of its own scopes only, and is hashed from memory.
-        import_module("malachi_model.checker.model.network.scope_model")
+        import_module("malachi_model.checker.model.network.scopes.scope_model")
         try:
             root = model_of_scope, build_model
             return VerdictCache(root, RULES, runner=__name__, probed=f"{PROJECT}reference.")
@@ -150,7 +150,7 @@ class Searches(ExitStack):
 
         Probes slow a search, so this searches the scopes a second time. The results are cached.
         """
-        from malachi_model.checker.model.network import role_coverage  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.network.scopes import role_coverage  # noqa: PLC0415 - slow to import
 
         verdicts = self._recording_cache
         labels = tuple(each.name for each in role_coverage.all_outcomes())

@@ -10,7 +10,7 @@ from typing import Any
 from malachi_model.checker.model.cluster.settings import CHOICES, UNRELIABLE, Script
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.model.network.bounds import Bounds
+from malachi_model.checker.model.network.scopes.bounds import Bounds
 from malachi_model.checker.model.scopes.generated_scopes import generated_entries
 from malachi_model.checker.model.scopes.scope_types import Level, Size
 from malachi_model.checker.support.inputs import UnreadableError, read_text, read_toml

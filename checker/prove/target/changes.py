@@ -19,7 +19,7 @@ b)` means a <= b.
 from dataclasses import replace
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.history import (
+from malachi_model.checker.model.network.invariants.history import (
     DAMAGED,
     REMOVED,
     CopyHistory,

@@ -17,8 +17,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any
 
-from malachi_model.checker.model.network import guarantees
-from malachi_model.checker.model.network.history import (
+from malachi_model.checker.model.network.invariants import guarantees
+from malachi_model.checker.model.network.invariants.history import (
     History,
     limits_of,
     needs_policy,
@@ -26,7 +26,7 @@ from malachi_model.checker.model.network.history import (
     same_disk,
     segments_due,
 )
-from malachi_model.checker.model.network.nodes import crashed
+from malachi_model.checker.model.network.simulator.nodes import crashed
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.target import arbitrary, changes, listings, narrowing
 from malachi_model.checker.prove.target.closure import (

@@ -14,8 +14,8 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any
 
-from malachi_model.checker.model.network.guarantees import GUARANTEES
-from malachi_model.checker.model.network.history import STATUSES
+from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
+from malachi_model.checker.model.network.invariants.history import STATUSES
 from malachi_model.checker.prove.durability.formulas import smt_term
 from malachi_model.checker.prove.durability.implication import Valuation
 from malachi_model.checker.prove.solving import UndecidedError

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.history import (
+from malachi_model.checker.model.network.invariants.history import (
     CopyHistory,
     History,
     RangeHistory,

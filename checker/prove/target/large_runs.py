@@ -16,14 +16,16 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network import answer_invariants, listing_invariants
-from malachi_model.checker.model.network.actions import Action, Ask, Deliver
-from malachi_model.checker.model.network.copy_invariants import COPY_INVARIANTS
-from malachi_model.checker.model.network.judge import Judge
-from malachi_model.checker.model.network.message_judge import each_message_keeps_its_guarantee
-from malachi_model.checker.model.network.nodes import Layout, OldTopic, Roles
-from malachi_model.checker.model.network.transport import Network, Played
-from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.invariants import answer_invariants, listing_invariants
+from malachi_model.checker.model.network.invariants.copy_invariants import COPY_INVARIANTS
+from malachi_model.checker.model.network.invariants.judge import Judge
+from malachi_model.checker.model.network.invariants.message_judge import (
+    each_message_keeps_its_guarantee,
+)
+from malachi_model.checker.model.network.invariants.truth import Breach
+from malachi_model.checker.model.network.simulator.actions import Action, Ask, Deliver
+from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic, Roles
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.checker.model.network.wording import step_text
 from malachi_model.checker.prove.proof_run import crashed_result
 from malachi_model.checker.prove.target.constants import large_constants

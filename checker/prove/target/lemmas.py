@@ -20,8 +20,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, cast
 
-from malachi_model.checker.model.network.guarantees import GUARANTEES, keeps_guarantee
-from malachi_model.checker.model.network.history import OPEN, REMOVED, CopyHistory, same_disk
+from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES, keeps_guarantee
+from malachi_model.checker.model.network.invariants.history import (
+    OPEN,
+    REMOVED,
+    CopyHistory,
+    same_disk,
+)
 from malachi_model.checker.prove.target import (
     arbitrary,
     changes,

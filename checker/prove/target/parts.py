@@ -10,8 +10,8 @@ changes its keys, so the id means the same records whenever a frontend makes it,
 
 from functools import partial
 
-from malachi_model.checker.model.network.guarantees import is_stored_at, is_true_part
-from malachi_model.checker.model.network.history import History
+from malachi_model.checker.model.network.invariants.guarantees import is_stored_at, is_true_part
+from malachi_model.checker.model.network.invariants.history import History
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.target import arbitrary, listings
 from malachi_model.checker.prove.target.names import POSITIONS

@@ -18,7 +18,7 @@ from contextlib import closing
 from traceback import walk_tb
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.prove.branches import probing
 from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation
 from malachi_model.checker.prove.edited_branches import EXERCISED, probing_edits

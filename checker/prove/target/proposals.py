@@ -8,7 +8,7 @@ establishes the conditions for opening a segment at the moment when it opens it.
 
 from functools import partial
 
-from malachi_model.checker.model.network.history import History
+from malachi_model.checker.model.network.invariants.history import History
 from malachi_model.checker.prove.target import listings
 from malachi_model.checker.prove.target.narrowing import Varies, most_entries
 from malachi_model.checker.prove.target.requests import received

@@ -7,7 +7,7 @@ two the second is not. So the two counting functions are proved separately for s
 
 from collections.abc import Callable, Mapping
 
-from malachi_model.checker.model.network.history import end_of, majority
+from malachi_model.checker.model.network.invariants.history import end_of, majority
 from malachi_model.checker.prove.target import arbitrary, listings, store_steps
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES

@@ -17,8 +17,8 @@ same name gives the same unknown throughout a path, and `ascending(a, b)` means 
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.network import guarantees
-from malachi_model.checker.model.network.history import (
+from malachi_model.checker.model.network.invariants import guarantees
+from malachi_model.checker.model.network.invariants.history import (
     OPEN,
     STATUSES,
     CopyHistory,
@@ -27,7 +27,7 @@ from malachi_model.checker.model.network.history import (
     end_of,
     same_disk,
 )
-from malachi_model.checker.model.network.nodes import (
+from malachi_model.checker.model.network.simulator.nodes import (
     Event,
     crashed,
     with_blank_disk,

@@ -27,8 +27,10 @@ from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.statements import ALL_INVARIANTS as TARGET_INVARIANTS
+from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import (
+    ALL_INVARIANTS as TARGET_INVARIANTS,
+)
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF

@@ -3,7 +3,12 @@
 from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 
-from malachi_model.checker.model.network.truth import Truth, disk_name, request_name, segment_name
+from malachi_model.checker.model.network.invariants.truth import (
+    Truth,
+    disk_name,
+    request_name,
+    segment_name,
+)
 from malachi_model.checker.tools.explorer.picture import Box
 from malachi_model.checker.tools.explorer.target_harms import Marks
 from malachi_model.reference.target.messages import Status

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.network import actions, wording
+from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.codecs import Step, message_id_text
-from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.simulator import actions
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.checker.tools.explorer.screen_types import Film, Flight, Frame, Reason
 from malachi_model.checker.tools.explorer.stages import Choice
 from malachi_model.checker.tools.explorer.target_picture import CLIENTS

@@ -4,14 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.network import (
+from malachi_model.checker.model.network.invariants import (
     answer_invariants,
     copy_invariants,
     listing_invariants,
 )
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.statements import invariant_named
-from malachi_model.checker.model.network.truth import (
+from malachi_model.checker.model.network.invariants.statements import invariant_named
+from malachi_model.checker.model.network.invariants.truth import (
     Breach,
     Call,
     Truth,
@@ -19,6 +18,7 @@ from malachi_model.checker.model.network.truth import (
     request_name,
     results_in,
 )
+from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.tools.explorer.marks import (
     Mark,
     as_sentence,

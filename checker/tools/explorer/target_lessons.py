@@ -5,7 +5,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import cache
 
-from malachi_model.checker.model.network.stage import small_layout
+from malachi_model.checker.model.network.playing.stage import small_layout
 from malachi_model.checker.tools.explorer.lessons import target_lessons
 from malachi_model.checker.tools.explorer.links import ExplorerError
 from malachi_model.checker.tools.explorer.screen_types import Guide

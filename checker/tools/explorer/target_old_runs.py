@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any
 
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
-from malachi_model.checker.model.network.revisions import frozen
+from malachi_model.checker.model.network.simulator.revisions import frozen
 from malachi_model.checker.tools.explorer.links import ExplorerError
 
 

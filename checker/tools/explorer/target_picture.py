@@ -4,16 +4,16 @@ from collections.abc import Collection, Iterator
 from dataclasses import fields
 
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.harms import cursor_text
-from malachi_model.checker.model.network.nodes import Node
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.transport import Network
-from malachi_model.checker.model.network.truth import (
+from malachi_model.checker.model.network.invariants.harms import cursor_text
+from malachi_model.checker.model.network.invariants.truth import (
     disk_name,
     range_name,
     request_name,
     segment_name,
 )
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.simulator.nodes import Node
+from malachi_model.checker.model.network.simulator.transport import Network
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.explorer.picture import Box

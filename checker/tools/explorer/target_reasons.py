@@ -14,8 +14,8 @@ from functools import cache
 from types import CodeType, FrameType
 from typing import Any
 
-from malachi_model.checker.model.network.actions import Action
-from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.simulator.actions import Action
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.tools.explorer.screen_types import Reason
 from malachi_model.reference.target.messages import Send

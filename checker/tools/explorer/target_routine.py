@@ -3,7 +3,9 @@
 from collections.abc import Collection, Iterator
 from functools import cache
 
-from malachi_model.checker.model.network.actions import (
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.stage import small_layout
+from malachi_model.checker.model.network.simulator.actions import (
     Action,
     Ask,
     Deliver,
@@ -11,10 +13,8 @@ from malachi_model.checker.model.network.actions import (
     Fire,
     MessageId,
 )
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.revisions import FIRST
-from malachi_model.checker.model.network.stage import small_layout
-from malachi_model.checker.model.network.transport import Network, Played
+from malachi_model.checker.model.network.simulator.revisions import FIRST
+from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.reference.target.messages import AddVnode, Replicate, RetireBroker
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.vocabulary import Broker, VnodeId

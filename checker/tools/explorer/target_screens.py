@@ -9,11 +9,11 @@ from malachi_model.checker.model.defects.target.catalogue import (
     target_defect_named,
 )
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.actions import Deliver
 from malachi_model.checker.model.network.codecs import message_id_text
-from malachi_model.checker.model.network.revisions import FIRST, LATEST, why_unknown
-from malachi_model.checker.model.network.statements import statement_of
-from malachi_model.checker.model.network.truth import Breach
+from malachi_model.checker.model.network.invariants.statements import statement_of
+from malachi_model.checker.model.network.invariants.truth import Breach
+from malachi_model.checker.model.network.simulator.actions import Deliver
+from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST, why_unknown
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.report.target_diagrams import diagram_of_run
 from malachi_model.checker.support.wording import counted

@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.copy_invariants import (
+from malachi_model.checker.model.network.invariants.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
     no_acknowledged_record_is_lost,
 )
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.statements import INVARIANTS, statement_of
-from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import INVARIANTS, statement_of
+from malachi_model.checker.model.network.invariants.truth import segment_name
+from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.target_walk import TargetWalk
 from malachi_model.spec.premises import in_words

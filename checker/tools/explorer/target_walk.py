@@ -19,17 +19,18 @@ from malachi_model.checker.model.defects.target.catalogue import (
     defect_roles_in,
     target_defect_named,
 )
-from malachi_model.checker.model.network import actions, wording
+from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.codecs import Step
-from malachi_model.checker.model.network.nodes import Layout, Roles, roles_in
-from malachi_model.checker.model.network.player import Player
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.revisions import FIRST, LATEST
-from malachi_model.checker.model.network.role_errors import playing
-from malachi_model.checker.model.network.scope_runs import run_of
-from malachi_model.checker.model.network.service import LATER_OPTIONS, Serve, Service
-from malachi_model.checker.model.network.stage import TOPIC, small_layout
-from malachi_model.checker.model.network.truth import request_name
+from malachi_model.checker.model.network.invariants.truth import request_name
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.role_errors import playing
+from malachi_model.checker.model.network.playing.service import LATER_OPTIONS, Serve, Service
+from malachi_model.checker.model.network.playing.stage import TOPIC, small_layout
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.scopes.scope_runs import run_of
+from malachi_model.checker.model.network.simulator import actions
+from malachi_model.checker.model.network.simulator.nodes import Layout, Roles, roles_in
+from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown

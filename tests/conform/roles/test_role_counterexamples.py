@@ -13,7 +13,7 @@ from malachi_model.checker.conform.roles.default_runs import (
     plays_named,
 )
 from malachi_model.checker.model.cases.case_files import load_case
-from malachi_model.checker.model.network.random_runs import play_seed
+from malachi_model.checker.model.network.random.random_runs import play_seed
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.conform.roles.hash_races import hash_races
 from malachi_model.checker.conform.roles.trials import play_race
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import ring, values
 from tests.support.roles import first_failure, programs_of

@@ -11,7 +11,7 @@ from malachi_model.checker.conform.roles.races import RACES, name_of
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.defects.target.seeding import without
-from malachi_model.checker.model.network.nodes import Roles
+from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.reference.target import (
     coordinator,
     frontend,

@@ -22,8 +22,10 @@ from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.network.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.statements import INVARIANTS as TARGET_INVARIANTS
+from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import (
+    INVARIANTS as TARGET_INVARIANTS,
+)
 from malachi_model.checker.model.promises.excuses import EXCUSES
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.observe.histories import anomalies

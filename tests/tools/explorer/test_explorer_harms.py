@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.network.statements import ALL_INVARIANTS
+from malachi_model.checker.model.network.invariants.statements import ALL_INVARIANTS
 from malachi_model.checker.tools.explorer import harms, target_walk
 from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError
 from malachi_model.checker.tools.explorer.marks import Mark, as_sentence, loss_sentence

@@ -21,9 +21,9 @@ from malachi_model.checker.conform.roles.durability.recovery import (
 from malachi_model.checker.conform.roles.durability.workloads import NOW, arrival
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
 from malachi_model.checker.conform.roles.shadows import PROBE
-from malachi_model.checker.model.network.harms import offsets_text
-from malachi_model.checker.model.network.nodes import crashed, roles_in
-from malachi_model.checker.model.network.truth import segment_name
+from malachi_model.checker.model.network.invariants.harms import offsets_text
+from malachi_model.checker.model.network.invariants.truth import segment_name
+from malachi_model.checker.model.network.simulator.nodes import crashed, roles_in
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Start
 from malachi_model.reference.target.store import Store

@@ -35,7 +35,7 @@ from malachi_model.checker.conform.roles.programs import (
     event_text,
 )
 from malachi_model.checker.conform.roles.trials import LINES, for_revision
-from malachi_model.checker.model.network.stage import small_layout
+from malachi_model.checker.model.network.playing.stage import small_layout
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.target.events import Start
 

@@ -26,7 +26,7 @@ from malachi_model.checker.conform.roles.shadows import (
     comparison,
 )
 from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
-from malachi_model.checker.model.network.nodes import (
+from malachi_model.checker.model.network.simulator.nodes import (
     Event,
     Layout,
     Node,

@@ -36,7 +36,7 @@ from malachi_model.checker.conform.roles.durability.tracing import traced
 from malachi_model.checker.conform.roles.durability.workloads import Workload
 from malachi_model.checker.conform.roles.monitors import ClauseError
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
-from malachi_model.checker.model.network.nodes import Layout
+from malachi_model.checker.model.network.simulator.nodes import Layout
 
 RING = "io_uring_setup"
 UNSEEN_ANSWERS = "the trace does not show when it writes its answers"

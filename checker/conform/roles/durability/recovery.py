@@ -18,7 +18,7 @@ from malachi_model.checker.conform.roles.durability.workloads import Step, arriv
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs, event_text
 from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
 from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
-from malachi_model.checker.model.network.nodes import Event, Node, crashed
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, crashed
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.store import Store

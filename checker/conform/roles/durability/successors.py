@@ -32,7 +32,7 @@ from malachi_model.checker.conform.roles.durability.recovery import Recovery, in
 from malachi_model.checker.conform.roles.durability.sampling import in_turns
 from malachi_model.checker.conform.roles.durability.workloads import is_large
 from malachi_model.checker.conform.roles.programs import ProgramError
-from malachi_model.checker.model.network.nodes import crashed, roles_in
+from malachi_model.checker.model.network.simulator.nodes import crashed, roles_in
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.target.events import Start
 

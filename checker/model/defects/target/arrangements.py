@@ -1,10 +1,22 @@
 """The runs that show the defects. The true roles come through each of them without harm."""
 
 from malachi_model.checker.model.defects.target.seeding import arranged
-from malachi_model.checker.model.network.actions import DamageCopy, Elapse, LoseDisk, Restart
-from malachi_model.checker.model.network.rounds import LEAST_CAPACITY
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
+from malachi_model.checker.model.network.playing.rounds import LEAST_CAPACITY
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    TOPIC,
+    Stage,
+    batch,
+    either,
+    kind,
+)
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    Elapse,
+    LoseDisk,
+    Restart,
+)
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
     AddVnode,

@@ -11,8 +11,8 @@ from malachi_model.checker.model.defects.target import (  # noqa: F401 # what th
     vnode,
 )
 from malachi_model.checker.model.defects.target.seeding import SEEDED, TargetDefect
-from malachi_model.checker.model.network.nodes import Event, Node, Roles, roles_in
-from malachi_model.checker.model.network.revisions import LATEST, frozen
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, Roles, roles_in
+from malachi_model.checker.model.network.simulator.revisions import LATEST, frozen
 from malachi_model.reference.target.messages import Sends
 
 TARGET_DEFECTS: tuple[TargetDefect, ...] = tuple(sorted(SEEDED, key=lambda it: int(it.name[1:])))

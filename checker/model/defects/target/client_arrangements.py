@@ -11,9 +11,9 @@ from malachi_model.checker.model.defects.target.arrangements import (
     commit,
 )
 from malachi_model.checker.model.defects.target.seeding import arranged
-from malachi_model.checker.model.network.rounds import LEAST_CAPACITY
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, kind
+from malachi_model.checker.model.network.playing.rounds import LEAST_CAPACITY
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, Stage, batch, kind
 from malachi_model.reference.target.messages import Consume, Produce
 from malachi_model.spec.commands import MergeRanges, SplitRange
 from malachi_model.spec.vocabulary import START, Cursor, Offset, RangeId, Record, Sequence

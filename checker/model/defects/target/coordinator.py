@@ -13,11 +13,11 @@ from malachi_model.checker.model.defects.target.seeding import (
     with_segments,
     without,
 )
-from malachi_model.checker.model.network import copy_invariants as copies
-from malachi_model.checker.model.network import cost_invariants as costs
-from malachi_model.checker.model.network import listing_invariants as listings
-from malachi_model.checker.model.network import operator_invariants as operators
-from malachi_model.checker.model.network import service_invariants as service
+from malachi_model.checker.model.network.invariants import copy_invariants as copies
+from malachi_model.checker.model.network.invariants import cost_invariants as costs
+from malachi_model.checker.model.network.invariants import listing_invariants as listings
+from malachi_model.checker.model.network.invariants import operator_invariants as operators
+from malachi_model.checker.model.network.invariants import service_invariants as service
 from malachi_model.reference.target import closing, coordinator
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.coordinator import Coordinator, Stepped

@@ -13,10 +13,10 @@ from malachi_model.checker.model.defects.target.seeding import (
     with_messages,
     without,
 )
-from malachi_model.checker.model.network import answer_invariants as answers
-from malachi_model.checker.model.network import copy_invariants as copies
-from malachi_model.checker.model.network import operator_invariants as operators
-from malachi_model.checker.model.network import service_invariants as service
+from malachi_model.checker.model.network.invariants import answer_invariants as answers
+from malachi_model.checker.model.network.invariants import copy_invariants as copies
+from malachi_model.checker.model.network.invariants import operator_invariants as operators
+from malachi_model.checker.model.network.invariants import service_invariants as service
 from malachi_model.reference.target import consuming, frontend
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from malachi_model.checker.model.defects.target.arrangements import BIND
 from malachi_model.checker.model.defects.target.seeding import LIGHT_LOAD, Arrangement, arranged
-from malachi_model.checker.model.network.actions import Elapse, Stop
-from malachi_model.checker.model.network.stage import Stage, kind, small_layout
+from malachi_model.checker.model.network.playing.stage import Stage, kind, small_layout
+from malachi_model.checker.model.network.simulator.actions import Elapse, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.maps import Map

@@ -12,8 +12,20 @@ from malachi_model.checker.model.defects.target.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.defects.target.seeding import arranged
-from malachi_model.checker.model.network.actions import DamageCopy, LoseDisk, Restart, Stop
-from malachi_model.checker.model.network.stage import ROOT, TOPIC, Stage, batch, either, kind
+from malachi_model.checker.model.network.playing.stage import (
+    ROOT,
+    TOPIC,
+    Stage,
+    batch,
+    either,
+    kind,
+)
+from malachi_model.checker.model.network.simulator.actions import (
+    DamageCopy,
+    LoseDisk,
+    Restart,
+    Stop,
+)
 from malachi_model.reference.target.messages import AddBroker, CheckHealth, RetireBroker, Roll
 from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from malachi_model.reference.target.values import Disk, Policy

@@ -9,13 +9,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
-from malachi_model.checker.model.network.actions import Action
-from malachi_model.checker.model.network.nodes import Event, Layout, Node, Roles
-from malachi_model.checker.model.network.random_runs import Run, play_script
-from malachi_model.checker.model.network.role_errors import playing
-from malachi_model.checker.model.network.service import Serve
-from malachi_model.checker.model.network.stage import TOPIC, Stage, StageError, small_layout
-from malachi_model.checker.model.network.statements import statement_in
+from malachi_model.checker.model.network.invariants.statements import statement_in
+from malachi_model.checker.model.network.playing.role_errors import playing
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.stage import TOPIC, Stage, StageError, small_layout
+from malachi_model.checker.model.network.random.random_runs import Run, play_script
+from malachi_model.checker.model.network.simulator.actions import Action
+from malachi_model.checker.model.network.simulator.nodes import Event, Layout, Node, Roles
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.messages import Message, Send, Sends
 from malachi_model.reference.target.values import Log, Segment, Topic

@@ -13,15 +13,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-from malachi_model.checker.model.network.ghosts import title_of
-from malachi_model.checker.model.network.random_runs import Run
-from malachi_model.checker.model.network.scope_runs import (
+from malachi_model.checker.model.network.invariants.statements import invariant_named
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.scopes.ghosts import title_of
+from malachi_model.checker.model.network.scopes.scope_runs import (
     IN_RUNS_ONLY,
     THEN_SERVICE,
     played,
     served,
 )
-from malachi_model.checker.model.network.statements import invariant_named
 from malachi_model.checker.model.network.uncut.replaying import Replay, Replayer
 from malachi_model.checker.search.covering.search import Graph
 from malachi_model.checker.search.covering.system import members

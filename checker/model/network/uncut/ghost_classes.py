@@ -19,9 +19,9 @@ from functools import cache
 from random import Random
 from typing import NamedTuple, cast
 
-from malachi_model.checker.model.network.actions import Ask
-from malachi_model.checker.model.network.batches import refused_keys
-from malachi_model.checker.model.network.ghosts import (
+from malachi_model.checker.model.network.invariants.batches import refused_keys
+from malachi_model.checker.model.network.invariants.truth import Call, Listing, with_new_records
+from malachi_model.checker.model.network.scopes.ghosts import (
     CALLS,
     FACTS,
     FAULTS,
@@ -31,9 +31,9 @@ from malachi_model.checker.model.network.ghosts import (
     after_vnode_step,
     ghosts_of,
 )
-from malachi_model.checker.model.network.goals import Condition
-from malachi_model.checker.model.network.scope_lines import TOPIC
-from malachi_model.checker.model.network.truth import Call, Listing, with_new_records
+from malachi_model.checker.model.network.scopes.goals import Condition
+from malachi_model.checker.model.network.scopes.scope_lines import TOPIC
+from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
 from malachi_model.checker.model.network.uncut.phases import TargetPhase, phase_of
 from malachi_model.checker.model.network.uncut.system import Note, TargetSystem

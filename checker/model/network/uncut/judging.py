@@ -18,10 +18,10 @@ from functools import cache
 from itertools import product
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.ghosts import FAULTS, Facts
-from malachi_model.checker.model.network.goals import Condition
-from malachi_model.checker.model.network.links import Arrival, link_name
-from malachi_model.checker.model.network.truth import Truth
+from malachi_model.checker.model.network.invariants.truth import Truth
+from malachi_model.checker.model.network.scopes.ghosts import FAULTS, Facts
+from malachi_model.checker.model.network.scopes.goals import Condition
+from malachi_model.checker.model.network.scopes.links import Arrival, link_name
 from malachi_model.checker.model.network.uncut.excerpts import (
     LastItem,
     OneCopy,

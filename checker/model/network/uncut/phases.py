@@ -17,12 +17,12 @@ kind of message binds by default. Only `is_visible` could hide a bug if it were 
 from collections.abc import Hashable, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.actions import DamageCopy, Restart, Stop
-from malachi_model.checker.model.network.ghosts import Calls, Facts
-from malachi_model.checker.model.network.links import Arrival
-from malachi_model.checker.model.network.plain_scope import TargetScope
-from malachi_model.checker.model.network.scope_lines import TOPIC
-from malachi_model.checker.model.network.truth import Call
+from malachi_model.checker.model.network.invariants.truth import Call
+from malachi_model.checker.model.network.scopes.ghosts import Calls, Facts
+from malachi_model.checker.model.network.scopes.links import Arrival
+from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
+from malachi_model.checker.model.network.scopes.scope_lines import TOPIC
+from malachi_model.checker.model.network.simulator.actions import DamageCopy, Restart, Stop
 from malachi_model.checker.model.network.uncut.rounds import SliceEvent, subject_of
 from malachi_model.checker.model.network.uncut.system import CaughtUp, CopySummary, Note
 from malachi_model.reference.target.messages import (

@@ -8,8 +8,8 @@ each node and takes no shortcut. Whatever happens in that replay can really happ
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.ghosts import Judges
-from malachi_model.checker.model.network.links import (
+from malachi_model.checker.model.network.scopes.ghosts import Judges
+from malachi_model.checker.model.network.scopes.links import (
     Arrival,
     Happening,
     NodeRule,

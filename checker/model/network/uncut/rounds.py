@@ -33,11 +33,11 @@ from itertools import product
 from math import prod
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from malachi_model.checker.model.network.actions import Fire, Restart
-from malachi_model.checker.model.network.links import Arrival, Offer, take_step
-from malachi_model.checker.model.network.nodes import Node, crashed
-from malachi_model.checker.model.network.plain_scope import TargetScope
-from malachi_model.checker.model.network.scope_lines import TOPIC
+from malachi_model.checker.model.network.scopes.links import Arrival, Offer, take_step
+from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
+from malachi_model.checker.model.network.scopes.scope_lines import TOPIC
+from malachi_model.checker.model.network.simulator.actions import Fire, Restart
+from malachi_model.checker.model.network.simulator.nodes import Node, crashed
 from malachi_model.checker.model.network.uncut.read_cache import ReadCache, StandIn
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.covering.node_sets import MOST_IN_AN_INBOX

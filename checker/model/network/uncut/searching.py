@@ -41,10 +41,10 @@ from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from malachi_model.checker.model.network.ghosts import SAFETY, Invariants, Judges
-from malachi_model.checker.model.network.goals import conditions_of
-from malachi_model.checker.model.network.plain_scope import TargetScope
-from malachi_model.checker.model.network.scope_runs import played
+from malachi_model.checker.model.network.scopes.ghosts import SAFETY, Invariants, Judges
+from malachi_model.checker.model.network.scopes.goals import conditions_of
+from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
+from malachi_model.checker.model.network.scopes.scope_runs import played
 from malachi_model.checker.model.network.uncut.dead_ends import LivenessSample
 from malachi_model.checker.model.network.uncut.excerpts import ReadsMoreError
 from malachi_model.checker.model.network.uncut.ghost_classes import GhostClasses, LooseGhosts

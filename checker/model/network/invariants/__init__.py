@@ -1,0 +1,18 @@
+"""The invariants of the target protocol, and the history variables that they are stated in.
+
+An invariant is a function that returns a `Harm` if it is violated, and None otherwise. It reads a
+`Truth`, which has every disk and everything that was ever written, listed or requested. The
+searches and the random runs call the same functions.
+
+| module                | its invariants are checked                   |
+| --------------------- | -------------------------------------------- |
+| `copy_invariants`     | in every state, for each segment             |
+| `listing_invariants`  | when the metadata of a topic changes         |
+| `answer_invariants`   | when a frontend replies to a client          |
+| `operator_invariants` | in a run, as disks and brokers are replaced  |
+| `cost_invariants`     | after a run, in the tests and benchmarks     |
+| `service_invariants`  | some rounds after the last fault (liveness)  |
+
+`judge` calls the safety invariants during a run, and `statements` lists all invariants by name.
+`guarantees` says what each message may be relied on for, which is the basis of the proof.
+"""

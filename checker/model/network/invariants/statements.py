@@ -1,0 +1,51 @@
+"""The invariants of the target protocol by name, with the rule and the sentence of each.
+
+Both are read from the invariant's docstring, which begins as in `[TGT-8] Every record ...`. So the
+reports and the tables of the specification quote the text that stands next to the code.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.invariants.message_judge import (
+    each_message_keeps_its_guarantee,
+)
+from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
+
+INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
+}
+"""The safety and liveness invariants, by name."""
+ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    **INVARIANTS,
+    each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
+}
+CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)", re.DOTALL)
+
+
+class Statement(NamedTuple):
+    """What a docstring says in its first paragraph."""
+
+    clause: str
+    """The id of the first rule that it cites."""
+    sentence: str
+
+
+def statement_in(function: Callable[..., object]) -> Statement:
+    """Return the first paragraph of a function's docstring, which begins with rule ids."""
+    found = CITING.match(function.__doc__ or "")
+    if found is None:
+        return Statement("", function.__doc__ or "")
+    return Statement(found[1], " ".join(found[2].partition("\n\n")[0].split()))
+
+
+def invariant_named(name: str) -> Callable[..., str | None]:
+    """Return any invariant that a run can break, also those that no search checks."""
+    return ALL_INVARIANTS[name]
+
+
+def statement_of(invariant: str) -> Statement:
+    """Return the rule's id and the sentence of an invariant."""
+    return statement_in(invariant_named(invariant))

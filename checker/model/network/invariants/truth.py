@@ -1,0 +1,380 @@
+"""What the judges know: every disk, all that was ever written and listed, and every request."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.invariants.terms import CURRENT, Terms
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.placing import domains_covered
+from malachi_model.reference.target.messages import (
+    AddBroker,
+    AddVnode,
+    BrokerChange,
+    CheckHealth,
+    Commit,
+    Consume,
+    Describe,
+    Entry,
+    GetCommitted,
+    Message,
+    Operation,
+    Parts,
+    Produce,
+    Result,
+    RetireBroker,
+    Roll,
+    Status,
+)
+from malachi_model.reference.target.store import Copy, Store
+from malachi_model.reference.target.values import (
+    PART_MARK,
+    Disk,
+    Log,
+    Membership,
+    Policy,
+    RequestId,
+    Segment,
+    Settings,
+    Span,
+    Topic,
+)
+from malachi_model.reference.vnodes import topic_of
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Cursor,
+    Group,
+    Offset,
+    Page,
+    Placement,
+    Range,
+    RangeId,
+    SegmentId,
+    TopicName,
+    VnodeId,
+)
+
+
+class Breach(NamedTuple):
+    """An invariant that does not hold, and the harm in words."""
+
+    invariant: str
+    harm: str
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """One version of the metadata under a topic's name, on whichever vnode it was."""
+
+    topic: Topic
+    positions: Map[tuple[Group, RangeId], Cursor] = Map()
+    expired: tuple[Segment, ...] = ()
+    """Every segment that was listed earlier and is no more."""
+    cause: Message | None = None
+    """The message that led to this state."""
+    now: int = 0
+    """The vnode's clock at that step."""
+    latest_clock: int | None = None
+    """`Truth.latest_clock` at that step. None in a search, where the clocks stand still."""
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A client's request, with what was true when it was made."""
+
+    request: RequestId
+    operation: Operation
+    since: int
+    """The version of the topic's metadata at that time, or of the brokers if it changes them."""
+    promised: Map[RangeId, int]
+    result: Result | None = None
+    until: int | None = None
+    """The version of the topic's metadata when the frontend responded."""
+
+
+@dataclass(slots=True)
+class Truth:
+    """The state of the whole cluster, which invariants can inspect but no node can see."""
+
+    settings: Settings
+    stores: Mapping[Broker, Store]
+    listings: Mapping[TopicName, Sequence[Listing]]
+    """All versions of the metadata under each topic name, oldest first. See `history`."""
+    written: Mapping[SegmentId, Span]
+    """The records that were first stored at each offset of a segment, even if they are gone."""
+    calls: Mapping[RequestId, Call]
+    promised: Map[RangeId, int] = Map()
+    """For each range, the end of what was acknowledged to a producer or served to a consumer."""
+    joined: frozenset[VnodeId] = frozenset()
+    latest_clock: int = 0
+    """The highest time that a coordinator's clock has shown at a tick."""
+    memberships: tuple[Membership, ...] = (Membership(),)
+    """All versions of the list of brokers, oldest first, from whichever vnode had each first."""
+    terms: Terms = CURRENT
+    suspected: frozenset[Broker] = frozenset()
+    """The brokers that some node has had a reason to suspect so far."""
+    damaged: frozenset[tuple[Disk, SegmentId]] = frozenset()
+    """The copies that a fault has damaged, and that healing has not made complete since."""
+    damageable: frozenset[tuple[Broker, SegmentId]] = frozenset()
+    """The copies that the faults of a scope can damage. A search has these, and not `damaged`."""
+
+    def history(self, name: TopicName) -> Sequence[Listing]:
+        """Return all versions of a topic's metadata. The first one is from before the run."""
+        return self.listings.get(name) or (Listing(Topic(name)),)
+
+    def topic(self, name: TopicName) -> Topic:
+        """Return what the control plane lists under a name now."""
+        return self.history(name)[-1].topic
+
+    def log(self, range_id: RangeId) -> Log:
+        """Return the segments that a range has now."""
+        return self.topic(range_id.topic).logs.get(range_id, Log())
+
+    def block(self, range_id: RangeId) -> Range | None:
+        """Return a range, also one of a deleted topic, or None if there has never been one."""
+        for listing in reversed(self.history(range_id.topic)):
+            if range_id in listing.topic.metadata.ranges:
+                return listing.topic.metadata.ranges[range_id]
+        return None
+
+    def listed(self) -> Iterator[Segment]:
+        """Yield every segment that is listed now."""
+        for name in sorted(self.listings):
+            logs = self.topic(name).logs
+            for range_id in sorted(logs):
+                yield from logs[range_id].segments
+
+    def segments_ever(self, name: TopicName) -> Iterator[Segment]:
+        """Yield the expired and the listed segments of a name."""
+        listing = self.history(name)[-1]
+        yield from listing.expired
+        for range_id in sorted(listing.topic.logs):
+            yield from listing.topic.logs[range_id].segments
+
+    def forms_of(self, segment_id: SegmentId) -> list[Segment]:
+        """Return each form in which a segment has been listed, oldest first."""
+        forms = (each.topic.segment(segment_id) for each in self.history(segment_id.range_id.topic))
+        return list(dict.fromkeys(form for form in forms if form is not None))
+
+    def content(self, segment: Segment) -> Span:
+        """Return a segment's records: those below its seal, or all of them if it is active."""
+        written = self.written.get(segment.id, Span(segment.start))
+        return written if segment.seal is None else written.between(written.start, segment.seal.end)
+
+    def copy_on(self, disk: Disk, segment: Segment) -> Copy | None:
+        """Return a disk's copy of a segment, or None if the disk is lost or the copy damaged."""
+        store = self.stores.get(disk.broker)
+        if store is None or store.disk != disk:
+            return None
+        copy = store.copies.get(segment.id)
+        if copy is None:
+            return Copy(Span(segment.start))
+        # A design may heal a damaged copy in several steps. Until the last one, the fault is still
+        # the reason why the copy lacks records. A search does not remember whether the fault came,
+        # so it goes by `move`, which shows that healing has written to the copy.
+        was_hit = (disk, segment.id) in self.damaged or (
+            copy.move > 0 and (disk.broker, segment.id) in self.damageable
+        )
+        is_damaged = copy.status is Status.DAMAGED or (was_hit and is_partly_healed(copy, segment))
+        return None if is_damaged else copy
+
+    def is_whole(self, disk: Disk, segment: Segment) -> bool:
+        """Whether a segment is sealed, and a disk has all its records."""
+        copy = self.copy_on(disk, segment)
+        return copy is not None and segment.seal is not None and copy.span.end >= segment.seal.end
+
+    def needs_healing(self, disk: Disk, segment: Segment) -> bool:
+        """Whether a disk is lost, or its copy is damaged or ends below the seal."""
+        copy = self.copy_on(disk, segment)
+        return copy is None or (segment.seal is not None and copy.span.end < segment.seal.end)
+
+    # Brokers and policies. The roles have functions for these too, but those are under test.
+
+    def members(self, membership: Membership | None = None) -> frozenset[Broker]:
+        """Return the brokers that have joined, retired or not: by now, or in an earlier state."""
+        added = (membership or self.memberships[-1]).added
+        return frozenset(disk.broker for disk in (*self.settings.first_disks, *added))
+
+    @property
+    def retired(self) -> frozenset[Broker]:
+        """The brokers that are retired by now."""
+        return self.memberships[-1].retired
+
+    def in_service(self) -> frozenset[Broker]:
+        """Return the brokers that have joined, and are not retired."""
+        return self.members() - self.retired
+
+    def domains(self, brokers: Iterable[Broker], policy: Policy) -> int:
+        """Count the domains that some brokers span, by the attributes that operators gave them."""
+        attributes = self.settings.attributes
+        for disk, given in self.memberships[-1].added.items():
+            attributes = attributes.set(disk.broker, given)
+        return domains_covered(brokers, policy.spread_by, attributes)
+
+    def policy_of(self, topic: Topic) -> Policy:
+        """Return what the operator has asked for a topic. An undefined name sets no limits."""
+        default, listed = self.settings.default_policy, topic.metadata.topics.get(topic.name)
+        if listed is None or listed.policy is None:
+            return default
+        if listed.policy in self.settings.policies:
+            return self.settings.policies[listed.policy]
+        if self.terms.keeps_data_of_undefined_policies:
+            return replace(default, retention=RetentionPolicy())
+        return default
+
+    # Requests.
+
+    def origin_of(self, request: RequestId) -> RequestId:
+        """Return the client's request that an id belongs to, which may be the id of a part."""
+        if request in self.calls:
+            return request
+        return RequestId(request.client.partition(PART_MARK)[0], request.number)
+
+    def begin(self, request: RequestId, operation: Operation) -> Call:
+        """Return the call for a request that is made now."""
+        return Call(request, operation, self.index_for(operation), self.promised)
+
+    def index_for(self, operation: Operation) -> int:
+        """Return the index of the latest listing of an operation's topic, or of the brokers."""
+        if isinstance(operation, BrokerChange):
+            return len(self.memberships) - 1
+        name = name_of(operation)
+        return 0 if name is None else len(self.history(name)) - 1
+
+    def during(self, call: Call) -> Sequence[Listing]:
+        """Return the states that a call's topic has had since the call began."""
+        name = name_of(call.operation)
+        return () if name is None else self.history(name)[call.since :]
+
+    def promised_after(self, call: Call) -> Map[RangeId, int]:
+        """Return `promised`, raised by what a call's result acknowledges, serves or accepts."""
+        promised = self.promised
+        placed = [each for each in results_in(call.result) if isinstance(each, Placement)]
+        ends = [(each.range_id, each.last + 1) for each in placed]
+        if isinstance(call.operation, Consume | Commit) and isinstance(call.result, Page | Ok):
+            ends += self._accepted(call.operation)
+        if isinstance(call.result, Page) and isinstance(call.operation, Consume):
+            passed = self.passed(call.operation, call.result)
+            ends += [(source, end) for source, start, end in passed if start < end]
+        for range_id, end in ends:
+            promised = promised.set(range_id, max(end, promised.get(range_id, 0)))
+        return promised
+
+    def _accepted(self, operation: Consume | Commit) -> Iterator[tuple[RangeId, int]]:
+        """Yield where an accepted cursor is. After a seal below it, it would pass new records."""
+        index, offset = as_cursor(operation.cursor)
+        for source in self.sources(operation.range_id)[index : index + 1]:
+            if self.terms.checks_cursors and self.log(source).edge < offset <= self.end_of(source):
+                yield source, offset
+
+    def end_of(self, range_id: RangeId) -> int:
+        """Return where a range ends, with all that its head was given."""
+        log = self.log(range_id)
+        return log.edge if log.head is None else self.content(log.head).end
+
+    def passed(self, consume: Consume, page: Page) -> list[tuple[RangeId, int, int]]:
+        """Return the offsets that a page's cursor has passed: a start and an end in each source."""
+        before, after = as_cursor(consume.cursor), as_cursor(page.cursor)
+        stretches = []
+        for index, source in enumerate(self.sources(consume.range_id)):
+            if before.source <= index <= after.source:
+                start = before.offset if index == before.source else 0
+                end = after.offset if index == after.source else max(start, self.log(source).edge)
+                stretches.append((source, start, end))
+        return stretches
+
+    def sources(self, range_id: RangeId) -> tuple[RangeId, ...]:
+        """Return the ranges whose records make up a range's stream, oldest first."""
+        block = self.block(range_id)
+        return () if block is None else (*block.parents, range_id)
+
+
+def is_partly_healed(copy: Copy, segment: Segment) -> bool:
+    """Whether a copy that was damaged has only got back some records of a sealed segment.
+
+    In an active segment there is no such excuse: a copy that is no longer marked as damaged answers
+    fences again, so it has to have every record that it once confirmed.
+    """
+    is_short = segment.seal is not None and copy.span.end < segment.seal.end
+    return is_short and copy.status is not Status.REMOVED
+
+
+def as_cursor(cursor: Cursor | str) -> Cursor:
+    """Return a cursor, with the start of a stream as a cursor too."""
+    return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))
+
+
+def results_in(result: Result | None) -> list[Result | None]:
+    """Return the result of each part, or the one result of any other answer."""
+    return [part.result for part in result.parts] if isinstance(result, Parts) else [result]
+
+
+def name_of(operation: Operation) -> TopicName | None:
+    """Return the name of the topic that an operation is about, if it is about one."""
+    match operation:
+        case Produce(name) | Describe(name):
+            return name
+        case Consume() | Roll() | Commit() | GetCommitted():
+            return operation.range_id.topic
+        case AddVnode() | AddBroker() | RetireBroker() | CheckHealth():
+            return None
+        case _:
+            return topic_of(operation)
+
+
+def next_listing(last: Listing, entry: Entry, cause: Message | None, now: int) -> Listing | None:
+    """Return the listing that follows from a vnode's entry, or None if it says nothing new."""
+    if entry.topic == last.topic and entry.positions == last.positions:
+        return None
+    gone = []
+    for range_id in sorted(last.topic.logs):
+        before, after = last.topic.logs[range_id], entry.topic.logs.get(range_id, Log())
+        if after is not before:
+            kept = {segment.id for segment in after.segments}
+            gone += [segment for segment in before.segments if segment.id not in kept]
+    return Listing(entry.topic, entry.positions, (*last.expired, *gone), cause, now)
+
+
+def with_membership(known: tuple[Membership, ...], held: Membership) -> tuple[Membership, ...]:
+    """Return the states that the brokers have had, with that of a vnode if it is a new one."""
+    return known if held in known else (*known, held)
+
+
+def changes_in(membership: Membership) -> set[BrokerChange]:
+    """Return the changes that have led to a state of the brokers."""
+    added = [AddBroker(disk, attributes) for disk, attributes in membership.added.items()]
+    return {*added, *(RetireBroker(broker) for broker in membership.retired)}
+
+
+def with_new_records(written: Span | None, stored: Span) -> Span:
+    """Return what was written to a segment, with the records by which a copy goes beyond it."""
+    if written is None:
+        return stored
+    count = len(written.records)
+    if len(stored.records) <= count:
+        return written
+    records = written.records + stored.records[count:]
+    return Span(written.start, records, written.requests + stored.requests[count:])
+
+
+def segment_name(segment_id: SegmentId) -> str:
+    """Return a segment's id as reports print it: `t/r0/s1`."""
+    return f"{range_name(segment_id.range_id)}/s{segment_id.seq}"
+
+
+def range_name(range_id: RangeId) -> str:
+    """Return a range's id as reports print it: `t/r0`."""
+    return f"{range_id.topic}/r{range_id.seq}"
+
+
+def disk_name(disk: Disk) -> str:
+    """Return `b1` for a broker's first disk, and `b1#2` for a later one with the id 2."""
+    return f"{disk.broker}#{disk.id}" if disk.id else disk.broker
+
+
+def request_name(request: RequestId) -> str:
+    """Return a request's id as reports print it: `p1.2`."""
+    return f"{request.client}.{request.number}"

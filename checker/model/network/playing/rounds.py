@@ -1,0 +1,165 @@
+"""The timers and the network during the liveness phase.
+
+The protocol has no notion of seconds, so its deadlines are counted in *rounds*. In a round, the
+timer of every running node fires, and then all messages arrive, including the replies that they
+cause. The order is random, so a design cannot pass by relying on one order.
+
+Some checks need another network. One broker can be slow, so that its copies fall behind. Or each
+message takes a fixed share of a round, so that a request which is passed over runs out of time.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.network.invariants.service_invariants import (
+    every_valid_request_succeeds,
+)
+from malachi_model.checker.model.network.invariants.truth import Breach
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.playing.service_conditions import Conditions
+from malachi_model.checker.model.network.simulator.actions import (
+    Deliver,
+    Drop,
+    Elapse,
+    Fire,
+    MessageId,
+)
+from malachi_model.reference.target.messages import Message
+from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.spec.vocabulary import Broker, SegmentId
+
+if TYPE_CHECKING:
+    from random import Random  # the cache of verdicts could not follow it
+
+ROUND_MS = 10
+"""How far the clocks advance in a round."""
+LEAST_CAPACITY = 4
+"""Consumers make progress if each link carries so many messages in a tick."""
+HOPS = 20
+"""If all messages take the same time, so many can follow one another between two ticks."""
+MOST_MESSAGES = 20_000
+"""A round with more messages is taken for one that never ends."""
+STORM = 1_000
+"""A round seldom has so many messages, unless they multiply."""
+
+Link = tuple[Address, Address]
+"""A sender and a receiver."""
+
+
+@dataclass(slots=True)
+class PlannedLoss:
+    """One message about a segment will be lost, whatever its kind."""
+
+    segment_id: SegmentId
+    after: int
+    """How many messages about that segment arrive first."""
+
+
+def _segment_id_in(message: Message) -> SegmentId | None:
+    segment = getattr(message, "segment", None)
+    return getattr(message, "segment_id", None) if segment is None else segment.id
+
+
+class Rounds:
+    """Fires the timers and delivers the messages of a cluster whose faults have ended."""
+
+    def __init__(self, player: Player, dice: "Random", conditions: Conditions) -> None:
+        self.player = player
+        self.network = player.network
+        self.dice = dice
+        self.conditions = conditions
+        self.cut: set[Link] = set()
+        """The links that lose every message."""
+        self.planned_loss: PlannedLoss | None = None
+        """It is None again once the message is lost."""
+        self.false_suspects: dict[Address, frozenset[Broker]] = {}
+        """The live brokers that a node suspects."""
+
+    def fire(self, nodes: Iterable[Address]) -> None:
+        """Begin a round: advance the clocks, and fire the timers of those nodes that run."""
+        self.player.do(Elapse(ROUND_MS))
+        self.fire_timers(nodes)
+
+    def fire_timers(self, nodes: Iterable[Address]) -> None:
+        """Fire the timers of those nodes that run, with the suspects of a perfect detector."""
+        # An operator may have added a broker that does not exist.
+        suspects = self.conditions.dead | (self.player.truth.members() - self.conditions.live)
+        for node in nodes:
+            if node not in self.network.stopped:
+                self.player.do(Fire(node, suspects.union(self.false_suspects.get(node, ()))))
+
+    def deliver(self, count: int | None = None) -> None:
+        """Let some messages arrive in a random order, or all until none is left."""
+        in_flight, dice = self.network.in_flight, self.dice
+        for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
+            if number % STORM == 0:
+                self._calm_a_storm()
+            if not in_flight:
+                return
+            self._deliver_or_lose([*in_flight][int(dice.random() * len(in_flight))])
+        if count is None:
+            harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
+            self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
+
+    def _deliver_or_lose(self, message_id: MessageId) -> None:
+        is_lost = (message_id.sender, message_id.to) in self.cut
+        loss = self.planned_loss
+        if loss and _segment_id_in(self.network.in_flight[message_id]) == loss.segment_id:
+            if loss.after == 0:
+                is_lost, self.planned_loss = True, None
+            loss.after -= 1
+        self.player.do(Drop(message_id) if is_lost else Deliver(message_id))
+
+    def _calm_a_storm(self) -> None:
+        """Lose all but one of equal messages, so that they do not crowd out the one that ends them.
+
+        If liveness is not required, the nodes may talk for ever, so all their messages are lost.
+        """
+        is_required = self.conditions.are_met()
+        seen = set()
+        for message_id, message in list(self.network.in_flight.items()):
+            content = (message_id.sender, message_id.to, message)
+            if content in seen or not is_required:
+                self.player.do(Drop(message_id))
+            seen.add(content)
+
+    def deliver_within_capacity(self) -> None:
+        """Let each link carry its oldest messages, as many as it can in one tick."""
+        carried: Counter[Link] = Counter()
+        while True:
+            in_flight = self.network.in_flight
+            free = (each for each in in_flight if carried[each.sender, each.to] < LEAST_CAPACITY)
+            if (chosen := next(free, None)) is None:
+                return
+            carried[chosen.sender, chosen.to] += 1
+            self.player.do(Deliver(chosen))
+
+    def deliver_past(self, slow: Broker, until: RequestId | None = None) -> None:
+        """Deliver messages until a request has its reply, or until none is left.
+
+        The slow broker gets a message only when there is none for anybody else, so it takes part
+        in a request only if the request cannot do without it. It gets its newest message first.
+        A fence thus overtakes the records that it follows, and leaves a short copy.
+        """
+        in_flight, calls = self.network.in_flight, self.player.truth.calls
+        for _ in range(STORM):
+            if not in_flight or (until is not None and calls[until].result is not None):
+                return
+            newest = next(reversed(in_flight))
+            self._deliver_or_lose(next((each for each in in_flight if each.to != slow), newest))
+        self.deliver()  # it deals with nodes that keep talking
+
+    def deliver_one_hop(self) -> None:
+        """Deliver the messages that are in flight now, in order, but none of their replies."""
+        if len(self.network.in_flight) >= STORM:
+            self._calm_a_storm()
+        for message_id in list(self.network.in_flight):
+            self._deliver_or_lose(message_id)
+
+    def deliver_in_order(self) -> None:
+        """Deliver all messages in the order in which they were sent, as equally fast links do."""
+        for _ in range(HOPS):
+            self.deliver_one_hop()
+        self.deliver()

@@ -1,0 +1,256 @@
+"""Decides at random what happens to the messages of a run: most arrive, some late, some twice.
+
+If every message were delayed independently, few requests would ever finish, and a run would not get
+far. So the trouble is correlated, as in swarm testing: for a while, all messages of a few kinds are
+*held*, which means that they stay in flight until they are released, and the rest arrive at once.
+For example, if `RecordSeal` is held, a roll fences its segment and then stalls, while other
+requests go on. The module `episodes` decides which requests and faults come between the deliveries.
+
+Old messages also arrive again. Those of a *potent* kind are preferred, which is a kind that has
+changed a node's durable state in this run, because their duplicates can do the most harm.
+
+No kind of message is named here, so a new one gets the same trouble as all others.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.random.mixes import Dice
+from malachi_model.checker.model.network.simulator.actions import Action, Deliver, Fire, MessageId
+from malachi_model.checker.model.network.simulator.transport import Played
+from malachi_model.reference.target.values import Address
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.network.playing.service import Serve
+
+LONGEST_FLOW = 300
+"""After so many messages, the next episode begins although the nodes are still talking."""
+LAGGING_RUNS = 0.35
+"""The share of runs in which a minority of the brokers lags, so that each other copy matters."""
+HELD_WHEN_LAGGING = 0.97
+"""Such a broker still gets a few messages, which leaves its copy short and not only empty."""
+NARROW_RUNS = 0.08
+"""The share of runs whose links carry only a few messages between two ticks."""
+HOLDING_RATES = (0.02, 0.06, 0.12)
+"""How often a kind of message is chosen to be held. Each run draws one of these rates."""
+HOLDING_RATE_WHEN_SLOW = 0.3
+"""The same rate for the kinds that a run treats as slow."""
+HELD_OF_A_KIND = 0.9
+"""The share of a held kind's messages that are held. The others overtake them."""
+ECHO_RATES = (0, 0, 0.1, 0.3)
+"""How often a message is followed by an earlier one of its request. Each run draws one rate."""
+MOST_ECHOED = 12
+"""After a node has got so many messages for one request, none of them is echoed any more."""
+
+Link = tuple[Address, Address]
+
+
+class Traffic:
+    """Plays actions, and draws what becomes of the messages that they send."""
+
+    def __init__(self, dice: Dice, player: Player, slow: Collection[str]) -> None:
+        self.dice = dice
+        self.player = player
+        self.network = player.network
+        self.brokers = player.network.layout.brokers
+        self.slow = slow
+        """The kinds of messages that are held often."""
+        self.script: list[Action | Serve] = []
+        self.held: list[MessageId] = []
+        self.cut: set[Link] = set()
+        """The links whose messages are all held."""
+        minority = (player.truth.settings.replicas - 1) // 2
+        self.lagging = dice.sample(self.brokers, minority) if dice.chance(LAGGING_RUNS) else []
+        """Brokers that hear little from other stores, so that a majority has no copy to spare."""
+        self.capacity = dice.choice((2, 4, 8)) if dice.chance(NARROW_RUNS) else None
+        """How many messages a link carries between two ticks."""
+        self._carried: Counter[Link] = Counter()
+        self._holding = dice.choice(HOLDING_RATES)
+        self._is_calm = False
+        self._echoing = dice.choice(ECHO_RATES)
+        self._moving: list[MessageId] = []
+        """The messages in flight that are not held."""
+        self._fates: dict[str, Collection[Address]] = {}
+        """For each kind of message, the receivers that it does not reach for now."""
+        self._of_kind: defaultdict[str, list[MessageId]] = defaultdict(list)
+        """All messages that were sent to a node so far, by their kind."""
+        self._of_request: defaultdict[object, list[MessageId]] = defaultdict(list)
+        """The messages that have arrived so far, by their receiver and their request."""
+        self._potent: set[str] = set()
+        """The kinds of messages that have changed what a node keeps durably."""
+
+    def do(self, action: Action) -> None:
+        """Play an action. Each message that it sends is held, or arrives in the next `flow`."""
+        self.script.append(action)
+        played, nodes = self.player.do(action), self.network.nodes
+        if isinstance(action, Fire):
+            self._carried.clear()
+        if isinstance(action, Deliver) and self._has_written(played):
+            self._potent.add(action.id.kind)
+        for message_id, _ in played.sent:
+            is_inner = message_id.to in nodes and message_id.sender in nodes
+            is_held = is_inner and self._is_held(message_id)
+            (self.held if is_held else self._moving).append(message_id)
+            if message_id.to in nodes:
+                self._of_kind[message_id.kind].append(message_id)
+
+    def _has_written(self, played: Played) -> bool:
+        """Whether a step has changed a field that its node keeps across a crash."""
+        if played.node is None:
+            return False
+        before, after = played.before, self.network.nodes[played.node]
+        return before is not after and any(
+            getattr(before, name) is not getattr(after, name) for name in after.DURABLE
+        )
+
+    def take_over(self, actions: Iterable[Action]) -> None:
+        """Play the given beginning of a run, and then choose which messages in flight are held.
+
+        The messages of the last step are held less often than older ones, so that its effects
+        unfold.
+        """
+        for action in actions:
+            self.do(action)
+        fresh = {envelope.id for played in self.player.played[-1:] for envelope in played.sent}
+        older, newer = self.dice.choice((0, 0.5, 1, 1)), self.dice.choice((0, 0, 0.5, 1))
+        self._moving, self.held = [], []
+        for message_id in self.network.in_flight:
+            is_held = self.dice.chance(newer if message_id in fresh else older)
+            (self.held if is_held else self._moving).append(message_id)
+        self.draw_anew()
+
+    def flow(self, most: int = LONGEST_FLOW) -> None:
+        """Deliver up to `most` messages that are not held, in a random order.
+
+        If the links have a `capacity`, the messages beyond it wait for a later call.
+        """
+        moving, queued = self._moving, []
+        for _ in range(most):
+            if not moving:
+                break
+            message_id = moving.pop(int(self.dice.random() * len(moving)))
+            if self.capacity is not None:
+                link = (message_id.sender, message_id.to)
+                self._carried[link] += 1
+                if self._carried[link] > self.capacity:
+                    queued.append(message_id)
+                    continue
+            self.do(Deliver(message_id))
+            if self._echoing:
+                self._echo(message_id)
+        moving += queued
+
+    # Held messages.
+
+    def hold_all(self) -> None:
+        """Hold the messages that were about to arrive."""
+        self.held += self._moving
+        self._moving.clear()
+
+    def draw_anew(self) -> None:
+        """Forget which kinds of messages are held, so that this is drawn anew."""
+        self._fates.clear()
+
+    @contextmanager
+    def mostly_calm(self) -> Iterator[None]:
+        """In three of four blocks, stop holding messages by kind, so that requests get through."""
+        was_calm, self._is_calm = self._is_calm, self.dice.chance(0.75)
+        yield
+        self._is_calm = was_calm
+
+    def _is_held(self, message_id: MessageId) -> bool:
+        """Draw whether a message that has just been sent is held.
+
+        The first message of a kind decides to which receivers that kind is held from now on.
+        Messages between stores, and kinds that are new in this run, are chosen more often.
+        """
+        dice, (sender, to, kind, _) = self.dice, message_id
+        if kind not in self._fates:
+            # Most messages are questions and views. Held as often, they would stop each request.
+            is_deep = (sender in self.brokers and to in self.brokers) or kind not in self._of_kind
+            usual_rate = self._holding * (2 if is_deep else 0.5)
+            rate = HOLDING_RATE_WHEN_SLOW if kind in self.slow else usual_rate
+            self._fates[kind] = self._draw_receivers() if dice.chance(rate) else ()
+        if to in self.lagging and sender in self.brokers and dice.chance(HELD_WHEN_LAGGING):
+            return True
+        if (sender, to) in self.cut:
+            return True
+        return not self._is_calm and to in self._fates[kind] and dice.chance(HELD_OF_A_KIND)
+
+    def _draw_receivers(self) -> Collection[Address]:
+        """Draw the nodes that a held kind does not reach: all, or all but one or two brokers."""
+        spared = self.dice.choices(self.brokers, k=self.dice.one_of((0, 0, 1, 2)))
+        return self.network.nodes.keys() - spared
+
+    def some_of_a_kind(self, messages: Sequence[MessageId], most: int) -> list[MessageId]:
+        """Draw one of the kinds among some messages, and then messages of that kind."""
+        if not messages:
+            return []
+        kind = self._draw_kind({each.kind for each in messages})
+        return self._some([each for each in messages if each.kind == kind], most)
+
+    def release(self, messages: Iterable[MessageId]) -> None:
+        """Let held messages arrive, with all that they cause."""
+        for message_id in messages:
+            self.held.remove(message_id)
+            self.do(Deliver(message_id))
+        self.flow()
+
+    # Old messages.
+
+    def repeat_some(self, to: Address | None) -> set[Address]:
+        """Let some old messages arrive once more, at one node or at any. Return the receivers."""
+        chosen = []
+        for _ in range(self.dice.choice((2, 4, 8)) if self._of_kind else 0):
+            old = self._of_kind[self._draw_kind(self._of_kind)]
+            old = [each for each in old if to in (None, each.to) and self._is_awaited(each)]
+            chosen += self._some(old, self.dice.choice((1, 2)))
+        self._repeat(chosen)
+        return {each.to for each in chosen}
+
+    def repeat_each_kind(self) -> None:
+        """Deliver again a few old messages of each kind that has changed a node's durable state."""
+        kinds = sorted(self._potent)
+        self._repeat([each for kind in kinds for each in self._some(self._of_kind[kind], 3)])
+
+    def _repeat(self, messages: Sequence[MessageId]) -> None:
+        """Deliver these old messages again in a random order, and then all that they cause."""
+        for message_id in self._some(messages, len(messages)):
+            self.do(Deliver(message_id, is_old=True))
+        self.flow()
+
+    def _echo(self, arrived: MessageId) -> None:
+        """After a message has arrived, perhaps repeat one that its node got for that request."""
+        request = getattr(self.network.sent[arrived], "request", None)
+        if request is not None and arrived.to in self.network.nodes:
+            earlier = self._of_request[arrived.to, request]
+            earlier.append(arrived)
+            # Each echo causes further messages, so they have to end.
+            is_few = len(earlier) < MOST_ECHOED
+            if is_few and self.dice.chance(self._echoing) and self._is_awaited(arrived):
+                self.do(Deliver(self.dice.one_of(earlier), is_old=True))
+
+    def _is_awaited(self, message_id: MessageId) -> bool:
+        """Whether a message is worth repeating.
+
+        A node's reply to a frontend rarely is, once the client's request has ended.
+        """
+        network = self.network
+        if message_id.to not in network.layout.frontends or message_id.sender not in network.nodes:
+            return True
+        request = getattr(network.sent[message_id], "request", None)
+        truth = self.player.truth
+        call = truth.calls.get(truth.origin_of(request)) if request else None
+        return call is None or call.result is None or self.dice.chance(0.05)
+
+    def _draw_kind(self, kinds: Iterable[str]) -> str:
+        """Draw a kind of message, however rare. Those that change durable state are more likely."""
+        ordered = sorted(kinds)
+        return self.dice.choices(ordered, [4 if it in self._potent else 1 for it in ordered])[0]
+
+    def _some(self, messages: Sequence[MessageId], most: int) -> list[MessageId]:
+        """Draw up to `most` of these messages, in a random order."""
+        return self.dice.sample(messages, min(len(messages), most))

@@ -1,0 +1,281 @@
+"""Checks the safety invariants in an exhaustive search, with the help of two history variables.
+
+Many invariants are about the past, such as "no acknowledged record is lost". A single run can
+simply remember its past, as `judge.Judge` does, but a search has only the current state. So each
+state gets two *history variables* (or ghost variables), which the roles cannot read:
+
+- `facts` has all versions of the metadata, the records that were written, and how far clients were
+  told that each range reaches.
+- `calls` has each client's request, with its reply if there is one.
+
+Together with the stores, these two make up the `Truth` that the invariants take, so the search and
+the random runs share their invariants. Whatever a history variable remembers multiplies the states,
+so the functions here forget each detail that no invariant will ask about.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache, partial
+from typing import Any, NamedTuple
+
+from malachi_model.checker.model.network.invariants.answer_invariants import ANSWER_INVARIANTS
+from malachi_model.checker.model.network.invariants.copy_invariants import COPY_INVARIANTS
+from malachi_model.checker.model.network.invariants.judge import breaches_of
+from malachi_model.checker.model.network.invariants.listing_invariants import (
+    LISTING_INVARIANTS,
+    Change,
+    latest_change,
+)
+from malachi_model.checker.model.network.invariants.service_invariants import (
+    Answered,
+    every_valid_request_succeeds,
+)
+from malachi_model.checker.model.network.invariants.statements import statement_in
+from malachi_model.checker.model.network.invariants.truth import (
+    Call,
+    Listing,
+    Truth,
+    next_listing,
+    with_membership,
+    with_new_records,
+)
+from malachi_model.checker.model.network.simulator.actions import Ask, DamageCopy
+from malachi_model.checker.model.network.simulator.nodes import Layout
+from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
+from malachi_model.reference.target.messages import (
+    Entry,
+    Forward,
+    Message,
+    Operate,
+    Response,
+    TopicCommand,
+)
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Membership, RequestId, Segment, Span, Topic
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, RangeId, SegmentId, TopicName, VnodeId
+
+FACTS, CALLS = "facts", "calls"
+FAULTS = "faults"
+"""The variable with the indices of the faults that have happened."""
+
+Calls = Map[RequestId, Call]
+Harms = Mapping[str, str]
+"""The harm in words, by the name of each invariant that is broken."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invariants:
+    """The invariants of a search, by what they are given. A user's own go at the end."""
+
+    of_segments: tuple[Callable[[Truth, Segment], str | None], ...] = COPY_INVARIANTS
+    """Their truth has no calls."""
+    of_changes: tuple[Callable[[Truth, Change], str | None], ...] = LISTING_INVARIANTS
+    """Their truth has no stores. A change is checked in each state until the next change."""
+    of_answers: tuple[Callable[[Truth, Call], str | None], ...] = ANSWER_INVARIANTS
+    """Their truth has no stores."""
+
+
+SAFETY = Invariants()
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What was ever recorded by a vnode, written to a disk, or told to a client. See `Truth`."""
+
+    listings: Map[TopicName, tuple[Listing, ...]]
+    written: Map[SegmentId, Span]
+    promised: Map[RangeId, int]
+    joined: frozenset[VnodeId]
+    memberships: tuple[Membership, ...]
+
+
+def ghosts_of(truth: Truth) -> tuple[Facts, Calls]:
+    """Return the history variables for the state that a run has reached."""
+    listings = Map((name, tuple(history)) for name, history in truth.listings.items())
+    facts = Facts(listings, Map(truth.written), truth.promised, truth.joined, truth.memberships)
+    return facts, Map(truth.calls)
+
+
+def after_store_step(facts: Facts, store: Store) -> Facts:
+    """Return `facts` with any records that this store is the first to have written."""
+    written = facts.written.update(
+        (segment_id, with_new_records(facts.written.get(segment_id), copy.span))
+        for segment_id, copy in store.copies.items()
+    )
+    return replace(facts, written=written)
+
+
+class Listed(NamedTuple):
+    """The part of a vnode's state that the history variable `facts` follows."""
+
+    name: VnodeId
+    has_joined: bool
+    entries: Map[TopicName, Entry]
+    membership: Membership
+
+    @staticmethod
+    def by(vnode: Vnode) -> "Listed":
+        """Return that part of a vnode's state."""
+        return Listed(vnode.name, bool(vnode.ring), vnode.entries, vnode.membership)
+
+
+def after_vnode_step(
+    facts: Facts, before: Listed, after: Listed, cause: Message | None, now: int
+) -> Facts:
+    """Return `facts` after a step of a vnode, which the message `cause` has led to."""
+    listings = facts.listings
+    # The invariants ask only which command or commit made a change. Any other cause would tell
+    # states apart that have the same future.
+    cause = cause if isinstance(cause, Operate | Forward) else None
+    for name, entry in after.entries.items():
+        if entry != before.entries.get(name):
+            history = listings.get(name) or (Listing(Topic(name)),)
+            if (listing := next_listing(history[-1], entry, cause, now)) is not None:
+                listings = listings.set(name, (*history, listing))
+    joined = facts.joined | {after.name} if after.has_joined else facts.joined
+    memberships = with_membership(facts.memberships, after.membership)
+    return replace(facts, listings=listings, joined=joined, memberships=memberships)
+
+
+class Judges:
+    """Checks the invariants on the states and the replies of one search."""
+
+    def __init__(
+        self,
+        layout: Layout,
+        invariants: Invariants,
+        suspected: frozenset[Broker],
+        now: int,
+        faults: Iterable[object],
+    ) -> None:
+        """`faults` are the actions that may happen in the scope, or have happened before it."""
+        self.layout = layout
+        self.now = now
+        """The time on every clock. It passes only in the run that builds the initial state."""
+        self.suspected = suspected
+        """The brokers that a node may come to suspect in this search."""
+        self.damages = [each for each in faults if isinstance(each, DamageCopy)]
+        self._damageable = frozenset((each.broker, each.segment_id) for each in self.damages)
+        self.invariants = invariants
+        # The search asks for each invariant by itself, and one call checks all of a kind.
+        self._of_segments = cache(self._judge_segments)
+        self._of_changes = cache(self._judge_changes)
+        self._of_answers = cache(self._judge_answers)
+
+    def truth(self, facts: Facts, calls: Calls = Map(), stores: Iterable[Store] = ()) -> Truth:
+        """Put together what the invariants look at."""
+        return Truth(
+            self.layout.settings,
+            {store.disk.broker: store for store in stores},
+            facts.listings,
+            facts.written,
+            calls,
+            facts.promised,
+            facts.joined,
+            latest_clock=self.now,
+            memberships=facts.memberships,
+            suspected=self.suspected,
+            damageable=self._damageable,
+        )
+
+    def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:
+        """Return `calls` with a request that a client has just made."""
+        return calls.set(ask.request, self.truth(facts).begin(ask.request, ask.operation))
+
+    def after_answers(
+        self, facts: Facts, calls: Calls, responses: Iterable[Response]
+    ) -> tuple[Facts, Calls]:
+        """Return the history variables after a frontend has sent these replies to clients."""
+        for response in responses:
+            truth, begun = self.truth(facts), calls[response.request]
+            call = replace(begun, result=response.result, until=truth.index_for(begun.operation))
+            facts = replace(facts, promised=truth.promised_after(call))
+            # The reply is checked in this step. Later, only the end of a command matters, and the
+            # other times would tell states apart that have the same future.
+            until = call.until if isinstance(call.operation, TopicCommand) else 0
+            calls = calls.set(call.request, replace(call, since=0, promised=Map(), until=until))
+        return facts, calls
+
+    def laws(self) -> tuple[Law, ...]:
+        """Return the invariants of segments and of changes, as invariants of states."""
+        kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
+            (self.invariants.of_segments, (FACTS, *self.layout.brokers), self._of_segments),
+            (self.invariants.of_changes, (FACTS, CALLS), self._of_changes),
+        )
+        return tuple(
+            Law(*title_of(each), reads, partial(_is_kept, each.__name__, judge))
+            for invariants, reads, judge in kinds
+            for each in invariants
+        )
+
+    def step_laws(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
+        """Return the invariants about replies, to be checked on the steps of the named rules."""
+        return tuple(
+            StepLaw(*title_of(each), rule_names, partial(_is_kept, each.__name__, self.in_step))
+            for each in self.invariants.of_answers
+        )
+
+    def in_state(self, state: Parts) -> Harms:
+        """Return the violations that a state shows, in its segments or its latest metadata."""
+        stores = (state[broker] for broker in self.layout.brokers)
+        of_segments = self._of_segments(state[FACTS], *stores)
+        return {**of_segments, **self._of_changes(state[FACTS], state[CALLS])}
+
+    def in_step(self, _step: Step | None, before: Parts, after: Parts) -> Harms:
+        """Return the violations in the replies that are sent between two states."""
+        return self._of_answers(before[FACTS], before[CALLS], after[CALLS])
+
+    def in_ghosts(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
+        """Return those violations of a step that show in the history variables alone."""
+        answers = {} if after[1] is before[1] else self._judge_answers(*before, after[1])
+        return {**answers, **self._judge_changes(*after)}
+
+    def unserved(self, facts: Facts, calls: Calls) -> str | None:
+        """Say which request has not succeeded so far, or return None."""
+        truth, live = self.truth(facts, calls), frozenset(self.layout.brokers)
+        answers = (Answered(calls[request], live) for request in sorted(calls))
+        return next(filter(None, (every_valid_request_succeeds(truth, it) for it in answers)), None)
+
+    def _judge_segments(self, facts: Facts, *stores: Store) -> Harms:
+        """Check the invariants about copies, for every segment that has not expired."""
+        truth = self.truth(facts, stores=stores)
+        return _harms(self.invariants.of_segments, truth, truth.listed())
+
+    def _judge_changes(self, facts: Facts, calls: Calls) -> Harms:
+        """Check the invariants about the metadata, for the latest change of every topic."""
+        truth = self.truth(facts, calls)
+        changes = (latest_change(truth, name) for name in sorted(facts.listings))
+        return _harms(self.invariants.of_changes, truth, filter(None, changes))
+
+    def _judge_answers(self, facts: Facts, before: Calls, after: Calls) -> Harms:
+        """Check the invariants about replies, for each one that `after` has and `before` lacks."""
+        truth, harms = self.truth(facts, after), dict[str, str]()
+        for request in sorted(after):
+            ended = after[request]
+            begun = before.get(request) or truth.begin(request, ended.operation)
+            if ended.result != begun.result:
+                # `after_answers` has erased when the request began, so that comes from `before`.
+                call = replace(begun, result=ended.result, until=truth.index_for(ended.operation))
+                truth.calls = after.set(request, call)
+                truth.promised = truth.promised_after(call)
+                harms |= _harms(self.invariants.of_answers, truth, [call])
+        return harms
+
+
+def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) -> Harms:
+    """Check some invariants on each subject, and return the harms by the invariants' names."""
+    return dict(breach for each in subjects for breach in breaches_of(invariants, truth, each))
+
+
+def _is_kept(name: str, judge: Callable[..., Harms], *values: object) -> bool:
+    """Whether the invariant `name` is not among the violations that `judge` finds in `values`."""
+    return name not in judge(*values)
+
+
+def title_of(invariant: Callable[..., object]) -> tuple[str, str, str]:
+    """Return the name, the rule's id and the sentence with which reports show an invariant."""
+    clause, sentence = statement_in(invariant)
+    return invariant.__name__, clause or "own", sentence.partition("\n")[0] or invariant.__name__

@@ -1,0 +1,107 @@
+"""Measures which branch outcomes of the target's roles the exhaustive searches reach.
+
+An *outcome* is a condition that is true, a condition that is false, or a case of a `match` that is
+chosen. For example, `if copy is None or copy.is_fenced` has four outcomes. Conditions that only
+guard a `raise` are left out, because no correct run takes them.
+
+Only the steps of a search count. The setup steps of a scope, its samples of liveness and the
+invariants run the same functions, but they try one order of events and not all of them.
+"""
+
+import ast
+import sys
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field, replace
+from functools import cache
+from types import CodeType, FunctionType, ModuleType
+from typing import NamedTuple
+
+from malachi_model.checker.model.network.scopes.bounds import Bounds
+from malachi_model.checker.model.network.scopes.scope_model import build_model
+from malachi_model.checker.model.network.simulator.nodes import Event, Node, Roles
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.versions.branches import OUTCOMES, Kind, branches_in
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running
+from malachi_model.reference import target
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address
+
+KINDS = OUTCOMES | {Kind.CASE}
+
+
+class RoleCoverage(NamedTuple):
+    """How many outcomes the roles have, and those that no search has reached."""
+
+    total: int
+    unreached: list[Probe]
+
+    @property
+    def reached(self) -> int:
+        """How many outcomes some search has reached."""
+        return self.total - len(self.unreached)
+
+
+@dataclass(frozen=True, slots=True)
+class _CountingRoles(Roles):
+    """The true roles. They keep what the probes report during the steps of a search."""
+
+    reported: set[str] = field(default_factory=set, compare=False)
+    reached: set[str] = field(default_factory=set, compare=False)
+
+    def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Take a step of a search."""
+        self.reported.clear()
+        stepped = Roles.step(self, node, event)
+        self.reached.update(self.reported)
+        return stepped
+
+    def step_at(self, _name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
+        """Take a step of a single run, which does not count."""
+        return Roles.step(self, node, event)
+
+
+def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
+    """Search a scope with probes in the roles, and return the labels of the outcomes it reaches."""
+    roles = _CountingRoles()
+    codes: dict[FunctionType, CodeType] = {}
+    for module in _modules():
+        file, _ = _probed(module)
+        codes |= file.codes(filter(file.is_source_of, functions_in(module)), roles.reported)
+    with running(codes):
+        model = build_model(name, replace(bounds, service_samples=0), roles)
+        search(model, max_states=bounds.most_states, options=Options(workers=1))
+    return frozenset(roles.reached)
+
+
+def all_outcomes() -> list[Probe]:
+    """Return the outcomes of the roles, by file and function."""
+    return [probe for module in _modules() for probe in _probed(module)[1]]
+
+
+def coverage_of(reached: Collection[str]) -> RoleCoverage:
+    """Return the coverage that some reached outcomes amount to."""
+    outcomes = all_outcomes()
+    return RoleCoverage(len(outcomes), [each for each in outcomes if each.name not in reached])
+
+
+def _modules() -> Iterator[ModuleType]:
+    """Yield the imported modules of `reference/target`."""
+    prefix = f"{target.__name__}."
+    return (sys.modules[name] for name in sorted(sys.modules) if name.startswith(prefix))
+
+
+@cache
+def _probed(module: ModuleType) -> tuple[ProbedFile, list[Probe]]:
+    """Return a module's source with a probe at each branch outcome, and those probes."""
+    path, probes = str(module.__file__), list[Probe]()
+
+    def label(function: str, node: ast.FunctionDef) -> Labels:
+        labels = {}
+        for branch in branches_in(node):
+            if branch.kind in KINDS and not branch.is_failure:
+                name = labels[branch.number] = f"{module.__name__}.{function}:{branch.number}"
+                probes.append(Probe(name, None, path, branch.line, function, branch.missing))
+        return labels
+
+    return ProbedFile(path, label), probes

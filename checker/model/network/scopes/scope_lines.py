@@ -1,0 +1,368 @@
+"""Parses the lines of a scope into actions, and plays those that build its initial state.
+
+A scope is written in a small language, with one action in a line, such as `p1 asks f1 to produce a`
+or `b1 loses its disk`. The setup lines, in the scope's list `first`, may also say what happens to
+their messages. For example, `p1 asks f1 to produce a; late: * -> b3` stores the record on a
+majority, and leaves the messages to b3 in flight when the search begins.
+"""
+
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple, get_args
+
+from malachi_model.checker.model.network.invariants.truth import request_name
+from malachi_model.checker.model.network.playing.player import BreachError, Player
+from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.network.simulator.actions import (
+    Action,
+    Ask,
+    DamageCopy,
+    Deliver,
+    Drop,
+    Elapse,
+    Fire,
+    LoseDisk,
+    Restart,
+    Stop,
+)
+from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic, Roles, first_nodes
+from malachi_model.checker.model.network.wording import action_text, step_text
+from malachi_model.checker.support.errors import FailedRun
+from malachi_model.checker.support.rule_errors import blaming_rules
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.hashing import position_of
+from malachi_model.reference.target.messages import (
+    AddBroker,
+    AddVnode,
+    CheckHealth,
+    Commit,
+    Consume,
+    Describe,
+    GetCommitted,
+    Message,
+    Operation,
+    Produce,
+    RetireBroker,
+    Roll,
+)
+from malachi_model.reference.target.values import Address, Disk, Policy, RequestId, Settings
+from malachi_model.reference.vnodes import RING_BITS
+from malachi_model.spec.commands import (
+    BindTopicPolicy,
+    CreateTopic,
+    DeleteTopic,
+    MergeRanges,
+    SealTopic,
+    SplitRange,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import (
+    START,
+    Broker,
+    ByteSize,
+    Cursor,
+    Group,
+    Millis,
+    Offset,
+    PolicyName,
+    RangeId,
+    Record,
+    SegmentId,
+    TopicName,
+    VnodeId,
+)
+from malachi_model.spec.vocabulary import Sequence as Seq
+
+TOPIC, BITS = TopicName("t"), 2
+"""The one topic of a scope. The key `b` lies in its lower half, and `a` in the upper."""
+GROUP = Group("g")
+RACK = "rack"
+PAGE = 10
+"""How many records a consumer asks for, unless its line says otherwise."""
+KINDS = frozenset(kind.__name__ for kind in get_args(Message))
+WORDS_OF_LINES = re.compile(
+    r"""
+    add | and | asks | at | bind | check | commit | consume | create | damaged | delete | describe
+    | dies | finds | from | get | gets | in | into | late | loses | lost | merge | of | on | produce
+    | records? | restarts | retire | roll | seal | split | suspects | then | ticks | times | to
+    | twice | unbind | up | via | waits | with
+    | t/r[0-9].* | [0-9]+:[0-9]+  # a range, a segment or a cursor
+    | .*(->|[,*=]).* | .*:        # a part of a list, of a setting or of a pattern of messages
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""What a line cannot use as a name of its own choice, because its author meant something else."""
+
+
+def layout_of(bounds: Bounds) -> Layout:
+    """Return the nodes and the settings of a scope's cluster."""
+    size = 1 << RING_BITS
+    at_topic = position_of(TOPIC.encode(), size)
+    # v2 sits exactly at the topic's position on the ring, so it takes the topic over if it joins.
+    tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
+    most_bytes, most_ms = bounds.retention_max_bytes, bounds.retention_max_age_ms
+    retention = RetentionPolicy(
+        max_age_ms=None if most_ms is None else Millis(most_ms),
+        max_bytes=None if most_bytes is None else ByteSize(most_bytes),
+    )
+    disks = tuple(Disk(Broker(name), 0) for name in _names("b", bounds.brokers + bounds.newcomers))
+    settings = Settings(
+        first_disks=disks[: bounds.brokers],
+        replicas=bounds.replicas,
+        tokens=Map((VnodeId(name), tokens[name]) for name in _names("v", bounds.vnodes)),
+        attributes=Map(
+            (disk.broker, Map({RACK: rack}))
+            for disk, rack in zip(disks, bounds.racks, strict=False)
+        ),
+        default_policy=Policy(RACK if bounds.racks else None, bounds.min_domains, retention),
+        segment_max_bytes=bounds.segment_max_bytes,
+        patience=bounds.patience,
+        timeout=bounds.timeout,
+        grace=bounds.grace,
+        segment_max_age_ms=bounds.segment_max_age_ms,
+        healing_window=bounds.healing_window,
+        healing_patience=bounds.healing_patience,
+    )
+    frontends, coordinators = _names("f", bounds.frontends), _names("c", bounds.coordinators)
+    topics = (OldTopic(TOPIC, BITS),)
+    return Layout(settings, frontends, coordinators, topics, newcomers=disks[bounds.brokers :])
+
+
+def _names(letter: str, count: int) -> tuple[str, ...]:
+    return tuple(f"{letter}{number + 1}" for number in range(count))
+
+
+class Pattern(NamedTuple):
+    """Selects messages, as in `b3 -> b1`, `* -> b2: Replicate` or `c1 -> *`."""
+
+    sender: str
+    to: str
+    kind: str
+
+    def __str__(self) -> str:
+        link = f"{self.sender} -> {self.to}"
+        return link if self.kind == "*" else f"{link}: {self.kind}"
+
+    @property
+    def bound(self) -> str:
+        """The name under which reports show this pattern, as a limit of the scope's search."""
+        return f"lost {self}"
+
+    def matches(self, sender: Address, to: Address, kind: str) -> bool:
+        """Whether a message of this kind on this link is selected."""
+        return self.sender in {"*", sender} and self.to in {"*", to} and self.kind in {"*", kind}
+
+
+def any_matches(patterns: Iterable[Pattern], sender: Address, to: Address, kind: str) -> bool:
+    """Whether one of the patterns selects a message."""
+    return any(each.matches(sender, to, kind) for each in patterns)
+
+
+class Reader:
+    """Reads the lines of one scope in order, and numbers each client's requests."""
+
+    def __init__(self, layout: Layout) -> None:
+        self.layout = layout
+        self.nodes = tuple(first_nodes(layout))
+        self.numbers: dict[Address, int] = {}
+
+    def action(self, line: str) -> Action:  # noqa: PLR0911 - one case for each action
+        """Return the action that a line describes."""
+        if ";" in line:
+            raise LineError(
+                line,
+                "goes on after `;`, which only a line of `first` may do: write one action in a"
+                " line, and put lost messages into the setting `lost`",
+            )
+        brokers = self.layout.brokers
+        match line.split():
+            case [client, "asks", frontend, "to", *words] if client not in self.nodes:
+                self.require(line, frontend, self.layout.frontends)
+                self.numbers[client] = self.numbers.get(client, 0) + 1
+                request = RequestId(client, self.numbers[client])
+                return Ask(request, frontend, _operation(line, words, request, brokers))
+            case [ms, "ms", "pass"]:
+                return Elapse(*_numbers(line, ms, "0"))
+            case [node, "ticks"]:
+                return Fire(self.require(line, node, self.nodes))
+            case [node, "ticks", "and", "suspects", *suspects] if suspects:
+                named = (Broker(self.require(line, each, brokers)) for each in suspects)
+                return Fire(self.require(line, node, self.nodes), frozenset(named))
+            case [node, "restarts"]:
+                return Restart(self.require(line, node, self.nodes))
+            case [broker, "loses", "its", "disk"]:
+                return LoseDisk(Broker(self.require(line, broker, brokers)))
+            case [broker, "dies"]:
+                return Stop(self.require(line, broker, brokers), is_final=True)
+            case [broker, "finds", segment, "damaged"]:
+                broker = self.require(line, broker, brokers)
+                return DamageCopy(Broker(broker), segment_id(line, segment))
+            case _:
+                raise LineError(
+                    line,
+                    "is no action: write `p1 asks f1 to ...`, `c1 ticks`, `c1 ticks and suspects"
+                    " b1`, `f1 restarts`, `b1 loses its disk`, `b1 dies` or `b1 finds t/r0/s0"
+                    " damaged`",
+                )
+
+    def pattern(self, text: str) -> Pattern:
+        """Return the pattern that a text describes."""
+        found = re.fullmatch(r"(\S+) -> ([^\s:]+)(?:: (\w+))?", text.strip())
+        if found is None:
+            raise LineError(text, "selects no messages: write `b1 -> b2` or `* -> b2: Replicate`")
+        sender, to = (self.require(text, name, ("*", *self.nodes)) for name in found.group(1, 2))
+        return Pattern(sender, to, self.require(text, found[3], sorted(KINDS)) if found[3] else "*")
+
+    @staticmethod
+    def require(line: str, name: str, known: Sequence[str]) -> str:
+        """Return a name of a line. Raises LineError unless it is one of `known`."""
+        if name not in known:
+            raise LineError(line, f"names {name}, where one of {', '.join(known)} belongs")
+        return name
+
+
+def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+    line: str, words: list[str], request: RequestId, brokers: Sequence[Broker]
+) -> Operation:
+    """Parse the `words` after `asks f1 to` in a line. Raises LineError if they are no operation."""
+    match words:
+        case ["produce", *keys] if keys:
+            value = request_name(request).encode()
+            names = (_own_name(line, key, "a key") for key in keys)
+            return Produce(TOPIC, tuple(Record(name.encode(), value) for name in names))
+        case ["consume", *rest, "up", "to", most] if "up" not in rest:
+            consume = _operation(line, ["consume", *rest], request, brokers)
+            assert isinstance(consume, Consume)
+            return Consume(consume.range_id, consume.cursor, *_numbers(line, most, "0"))
+        case ["consume", name]:
+            return Consume(range_id(line, name), START, PAGE)
+        case ["consume", name, "from", cursor]:
+            return Consume(range_id(line, name), _cursor(line, cursor), PAGE)
+        case ["commit", cursor, "in", name]:
+            return Commit(GROUP, range_id(line, name), _cursor(line, cursor))
+        case ["get", "the", "position", "in", name]:
+            return GetCommitted(GROUP, range_id(line, name))
+        case ["roll", name]:
+            return Roll(range_id(line, name))
+        case ["split", name]:
+            return SplitRange(range_id(line, name))
+        case ["merge", one, "and", other]:
+            return MergeRanges(range_id(line, one), range_id(line, other))
+        case ["create", "t"]:
+            return CreateTopic(TOPIC, BITS)
+        case ["seal", "t"]:
+            return SealTopic(TOPIC)
+        case ["delete", "t"]:
+            return DeleteTopic(TOPIC)
+        case ["bind", "t", "to", policy]:
+            return BindTopicPolicy(TOPIC, PolicyName(_own_name(line, policy, "a policy")))
+        case ["unbind", "t"]:
+            return BindTopicPolicy(TOPIC, None)
+        case ["describe", "t"]:
+            return Describe(TOPIC)
+        case ["add", name] if re.fullmatch("b[0-9]+", name):
+            if name not in brokers:
+                raise LineError(line, f"adds {name}, whose store does not run: raise `newcomers`")
+            return AddBroker(Disk(Broker(name), 0))
+        case ["add", vnode]:
+            return AddVnode(VnodeId(vnode))
+        case ["retire", name]:
+            return RetireBroker(Broker(Reader.require(line, name, brokers)))
+        case ["check", "the", "health"]:
+            return CheckHealth()
+        case _:
+            raise LineError(
+                line,
+                "has no operation: write `produce KEY...`, `consume t/r0 [from 0:1] [up to 2]`,"
+                " `commit 0:1 in t/r0`, `get the position in t/r0`, `roll t/r0`, `split t/r0`,"
+                " `merge t/r1 and t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `bind t"
+                " to POLICY`, `unbind t`, `add v2`, `add b4`, `retire b1` or `check the health`",
+            )
+
+
+def _own_name(line: str, word: str, what: str) -> str:
+    """Return the name that a line gives to a key or a policy, which an error calls `what`.
+
+    Raises LineError if it is a keyword. For example, `produce a twice` must not be read as a batch
+    with the keys `a` and `twice`.
+    """
+    if WORDS_OF_LINES.fullmatch(word):
+        raise LineError(
+            line, f"has `{word}`, where the name of {what} belongs: write one such as `a` or `b`"
+        )
+    return word
+
+
+def range_id(line: str, name: str) -> RangeId:
+    """Return the range that a word of a line names."""
+    (number,) = _numbers(line, name, "t/r0")
+    return RangeId(TOPIC, Seq(number))
+
+
+def segment_id(line: str, name: str) -> SegmentId:
+    """Return the segment that a word of a line names."""
+    of_range, of_segment = _numbers(line, name, "t/r0/s0")
+    return SegmentId(RangeId(TOPIC, Seq(of_range)), Seq(of_segment))
+
+
+def _cursor(line: str, word: str) -> Cursor:
+    source, offset = _numbers(line, word, "0:0")
+    return Cursor(source, Offset(offset))
+
+
+def _numbers(line: str, word: str, example: str) -> list[int]:
+    """Return the numbers in a word, which must be like `example` with any number for each 0."""
+    found = re.fullmatch(example.replace("0", "([0-9]{1,20})"), word)
+    if found is None:
+        raise LineError(line, f"has {word}, where a word such as {example} belongs")
+    return [int(each) for each in found.groups()]
+
+
+_CACHE_IGNORES = ("blaming_rules",)  # it only describes an error, which is never cached
+
+MOST_FIRST_STEPS = 10_000
+"""After so many steps of the setup, the nodes are taken to be in an endless exchange."""
+
+
+def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
+    """Play the lines that build a scope's initial state, up to their first violation.
+
+    A line may end in `; late: PATTERN, ...` and `; lost: PATTERN, ...`. The late messages are still
+    in flight when the search begins. All others arrive in order, before the next line.
+    """
+    parsed = [first_line(line, reader) for line in lines]
+    player = Player(reader.layout, roles)
+    with suppress(BreachError), blaming_rules(lambda: _run_so_far(player)):
+        for line, (action, late, lost) in zip(lines, parsed, strict=True):
+            if not player.network.is_possible(action):
+                raise LineError(line, "cannot happen at that point")
+            waiting = list(player.do(action).sent)
+            while waiting and len(player.played) < MOST_FIRST_STEPS:
+                message_id, _ = waiting.pop(0)
+                if any_matches(lost, *message_id[:3]):
+                    player.do(Drop(message_id))
+                elif not any_matches(late, *message_id[:3]):
+                    waiting += player.do(Deliver(message_id)).sent
+            if waiting:
+                raise RuntimeError(f"after {line!r}, the nodes never stop sending messages")
+    return player
+
+
+def _run_so_far(player: Player) -> FailedRun:
+    """Return the steps up to the one in which a role has misbehaved."""
+    steps = [step_text(each) for each in player.played]
+    steps += [] if player.current is None else [action_text(player.current)]
+    return FailedRun("the lines that the scope begins with", tuple(steps))
+
+
+def first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
+    """Return the action of a line of `first`, and the patterns of its late and lost messages."""
+    action, *clauses = line.split(";")
+    patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
+    for clause in clauses:
+        fate, _, texts = clause.strip().partition(": ")
+        patterns[reader.require(line, fate, list(patterns))] += map(
+            reader.pattern, texts.split(",")
+        )
+    return reader.action(action), patterns["late"], patterns["lost"]

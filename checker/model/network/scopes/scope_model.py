@@ -1,0 +1,40 @@
+"""Builds the model of a scope of the target, and chooses the search that suits the scope."""
+
+from dataclasses import replace
+from functools import partial
+
+from malachi_model.checker.model.network.scopes.bounds import Bounds
+from malachi_model.checker.model.network.scopes.ghosts import (
+    SAFETY,
+    Invariants,
+)
+from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
+from malachi_model.checker.model.network.simulator.nodes import Roles
+from malachi_model.checker.model.network.uncut.searching import search_uncut
+from malachi_model.checker.search.model import Model
+
+
+def build_model(
+    name: str,
+    bounds: Bounds,
+    roles: Roles = Roles(),
+    invariants: Invariants = SAFETY,
+    *,
+    is_own: bool = False,
+) -> Model:
+    """Return the model of a scope. Raises LineError for a line that is wrong.
+
+    A user's own scope (`is_own`) and a lossy-network scope (`is_uncut`) have no recorded number of
+    states that would show if a part of them stopped happening. So they get the goals that their
+    lines imply. They always give up at `most_states`; for the others, see `Scope.default_limit`.
+    """
+    scope = TargetScope(bounds, roles, invariants)
+    model = scope.model(name)
+    if is_own or bounds.is_uncut:
+        model = replace(model, most_states=bounds.most_states)
+    if (is_own or bounds.is_uncut) and not scope.first.breaches:
+        model = replace(model, goals=(*model.goals, *scope.implied_goals()))
+        model = scope.with_needed_losses(model)
+    if bounds.is_uncut and not scope.first.breaches:
+        model = replace(model, reduced_search=partial(search_uncut, scope))
+    return model
