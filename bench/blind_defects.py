@@ -2,50 +2,23 @@
 
     python -m bench.blind_defects [--target] [--only-runs] [--roles] [NAME...]
 
-Each defect of `blind_defects.toml` is made as an edit of a copy of the source. Only a broken
-invariant counts, and no changed number. `--target` takes the defects of the target's roles, in
-`blind_target_defects.toml`. With `--roles`, the edited copy serves the defect's role, and the
-default `conform run --role` of this checkout judges it.
+Each defect of `testbed/defects/blind_defects.toml` is made as an edit of a copy of the source. Only
+a broken invariant counts, and no changed number. `--target` takes the defects of the target's
+roles, in `blind_target_defects.toml`. With `--roles`, the edited copy serves the defect's role, and
+the default `conform run --role` of this checkout judges it.
 """
 
 import argparse
-import json
 import os
 import subprocess
 import tomllib
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from typing import Any
 
-from bench.checkouts import COMMAND, Checkout
-
-DEFECTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))["defect"]
-OF_THE_TARGET = Path(__file__).with_name("blind_target_defects.toml")
-
-
-def text_with(defect: dict[str, str], root: Path) -> str:
-    """Return the text of a defect's file with the defect in it. Exits if it no longer fits."""
-    text = (root / defect["file"]).read_text("utf-8")
-    if text.count(defect["old"]) != 1:
-        said = f"{defect['name']} no longer fits {defect['file']}"
-        raise SystemExit(said)
-    return text.replace(defect["old"], defect["new"])
-
-
-def broken_invariant(copy: Checkout, *command: str) -> str:
-    """Run a command on a copy of the source, and return where which invariant breaks, if any."""
-    return broken_in(json.loads(copy.run(*command, "--format", "json").stdout or "{}"))
-
-
-def broken_in(report: dict[str, Any]) -> str:
-    """Return where which invariant breaks in a report of `check` or `simulate`, if any."""
-    for each in report.get("scopes", [report]):
-        if "trace" in each:
-            seeds = (it["failing_seed"] for key, it in report.items() if key.endswith("sampled"))
-            where = next((f"seed {seed}" for seed in seeds if seed is not None), "") or each["name"]
-            return f"{each['trace']['law']['name']} in {where}"
-    return ""
+from testbed.checkouts import COMMAND, Checkout
+from testbed.defects.blind_defects import DEFECTS, OF_THE_TARGET, text_with
+from testbed.outcomes import broken_invariant
 
 
 def failure_of_role(copy: Checkout, role: str) -> str:

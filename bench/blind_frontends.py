@@ -9,45 +9,19 @@ An edit of a file that no frontend runs, such as `reference/calling.py`, is name
 """
 
 import argparse
-import json
-import os
-import subprocess
-import sys
 import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from bench.blind_defects import text_with
-from bench.checkouts import COMMAND, ROOT, Checkout
-from bench.conditions import OF_FRONTEND, OF_VIEW
-from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import ROOT, Checkout
+from testbed.defects.blind_defects import text_with
+from testbed.outcomes import failures_of
+from testbed.walks.conditions import OF_FRONTEND, OF_VIEW
 
 FILES = {f"reference/{name}.py" for name in (*OF_FRONTEND, *OF_VIEW, "hashing", "naming")}
 """The files of the reference that a frontend of the documented protocol runs."""
-PATIENT = ("--start-ms", "120000", "--turn-ms", "30000")
-"""A busy machine must not catch a defect."""
-
-
-def failures_of(copy: Checkout, judge: Path = ROOT) -> list[dict[str, Any]]:
-    """Serve a copy of the source to the default `conform run`, and return the failing results."""
-    variables = [f"{name}={value}" for name, value in copy.variables.items()]
-    adapter = ["env", *variables, sys.executable, "-m", "malachi_model.checker.conform"]
-    events = copy.root / "events.jsonl"
-    options = [*PATIENT, "--no-shrink", "--events", str(events)]
-    done = subprocess.run(
-        [*COMMAND, "conform", "run", *options, "--", *adapter],
-        cwd=copy.root.parent,
-        env=os.environ | {"PYTHONPATH": str(judge / "src")},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if done.returncode not in {Exit.OK, Exit.BROKEN}:
-        raise SystemExit(f"the run ended with {done.returncode}: {done.stderr or done.stdout}")
-    results = map(json.loads, events.read_text("utf-8").splitlines())
-    return [each for each in results if each["event"] == "result" and each["outcome"] != "pass"]
 
 
 def verdict(failures: list[dict[str, Any]]) -> str:

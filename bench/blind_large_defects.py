@@ -12,8 +12,9 @@ from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.blind_defects import cpu_seconds_of_children, text_with
-from bench.checkouts import Checkout
+from bench.blind_defects import cpu_seconds_of_children
+from testbed.checkouts import Checkout
+from testbed.defects.blind_defects import text_with
 
 DEFECTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text("utf-8"))["defect"]
 ROLES = {

@@ -5,8 +5,8 @@ python -m bench.boundaries > tests/data/boundaries.json
 
 import json
 
-from bench.scene_cases import cases, explored
-from bench.scenes import SCENES
+from testbed.scenes.scene_cases import cases, explored
+from testbed.scenes.scenes import SCENES
 
 
 def main() -> None:

@@ -6,7 +6,6 @@ drawn until so many of each kind have changed a result. Exits with 1 if the two 
 
 import argparse
 import ast
-import json
 import random
 import re
 import sys
@@ -15,7 +14,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import Checkout, reported_faults
+from testbed.checkouts import Checkout, reported_faults
+from testbed.outcomes import result
 
 SCOPES = (
     "moves",
@@ -83,14 +83,6 @@ def changes_for_clients(root: Path, scopes: Collection[str]) -> Iterator[tuple[s
             for found in re.compile(old).finditer(text, *part.span()):
                 before, after = text[: found.start()], text[found.end() :]
                 yield kind, name, before.count("\n") + 1, before + new + after
-
-
-def result(copy: Checkout, *arguments: str) -> tuple[int, object]:
-    """The exit code and the report of a check, without its times."""
-    done = copy.run("check", "--format", "json", *arguments)
-    return done.returncode, json.loads(
-        done.stdout or "{}", object_hook=lambda each: each | {"seconds": 0}
-    )
 
 
 def main() -> int:

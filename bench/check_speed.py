@@ -14,11 +14,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from bench.checkouts import ROOT, Checkout
-from bench.design_changes import outcome_of
-from bench.pinned_patches import change_rules, patched
 from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
+from testbed.checkouts import ROOT, Checkout
+from testbed.outcomes import outcome_of
+from testbed.pinned_patches import change_rules, patched
 
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
 MOST_COLD, MOST_AFTER_AN_EDIT = 0.5, 0.8

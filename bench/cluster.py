@@ -35,7 +35,7 @@ from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.support.processes import map_in_workers
-from tests.support.cluster_logs import (
+from testbed.histories.cluster_logs import (
     anomalies_in,
     endless_log,
     first_alarming_cut,

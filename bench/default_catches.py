@@ -35,9 +35,7 @@ from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench import blind_defects
-from bench.checkouts import ROOT, Checkout, reported_faults
-from bench.pinned_patches import patched
+from bench.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.commands.core.check_campaigns import campaigns_for
 from malachi_model.checker.commands.core.check_edit import EditCheck
 from malachi_model.checker.commands.core.check_searches import job_of, recorded_states
@@ -59,7 +57,11 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit
-from tests.support.releases import released
+from testbed.checkouts import ROOT, Checkout, reported_faults
+from testbed.defects import blind_defects
+from testbed.defects.interactions import HARMFUL
+from testbed.pinned_patches import patched
+from testbed.releases import released
 
 RELEASE = "b518dc47"
 RUNS_OF_THE_RELEASE = {"documented": 850, "repaired": 850, "target": 1_000}
@@ -96,8 +98,6 @@ def seeded_defects() -> Iterator[Bug]:
 
 def interactions() -> Iterator[Bug]:
     """Yield the defects that need several mechanisms to interact."""
-    from tests.model.cluster.test_open_search_starts import HARMFUL  # noqa: PLC0415 - it imports pytest
-
     for function, rule, scope in HARMFUL:
         yield Bug(function.__name__, OLDER, scope, Defect(function, rule, scope, caught_by=""))
 
@@ -279,9 +279,9 @@ def main() -> None:
         copy = Checkout(Path(folder))
         for kind, bug in bugs:
             if re.search(given.only, bug.name):
-                begun = blind_defects.cpu_seconds_of_children()
+                begun = cpu_seconds_of_children()
                 outcome = outcome_in(copy, kind, bug, given.most_seconds)
-                seconds = blind_defects.cpu_seconds_of_children() - begun
+                seconds = cpu_seconds_of_children() - begun
                 print(f"{bug.name:<56} {seconds:4.0f} CPU s  {outcome}", flush=True)
                 outcomes[outcome.split()[0]] += 1
     print(", ".join(f"{count} {outcome}" for outcome, count in outcomes.most_common()))

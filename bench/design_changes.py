@@ -8,39 +8,23 @@ cache, so only the first check that gets to an unaffected protocol pays for it.
 """
 
 import argparse
-import json
-import subprocess
 from collections import Counter
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from bench.checkouts import ROOT, Checkout
-from bench.pinned_patches import PatchError, patched
-
-PATCHES = ROOT / "tests/data/design_changes"
-
-
-def outcome_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
-    """Return the outcome of a check, and a few words on its evidence."""
-    report = json.loads(done.stdout or "{}")
-    if "error" in report or "verdict" not in report:
-        return "error", done.stderr.strip().partition("\n")[0]
-    edit = report.get("edit", {"outcome": "no edit", "protocols": []})
-    runs, mattered = (sum(each[key] for each in edit["protocols"]) for key in ("runs", "mattered"))
-    broken = [
-        f"{scope['trace']['law']['name']} in {scope['name'][:30]}"
-        for scope in report["scopes"]
-        if "trace" in scope
-    ]
-    return edit["outcome"], "; ".join([*broken[:1], f"mattered in {mattered} of {runs} runs"])
+from testbed.checkouts import Checkout
+from testbed.outcomes import outcome_of
+from testbed.pinned_patches import DESIGN_CHANGES, PatchError, patched
 
 
 def main() -> None:
     """Print a row for each patch and first seed, and the number of each outcome."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("paths", nargs="*", type=Path, default=[PATCHES], metavar="PATCH_OR_FOLDER")
+    parser.add_argument(
+        "paths", nargs="*", type=Path, default=[DESIGN_CHANGES], metavar="PATCH_OR_FOLDER"
+    )
     parser.add_argument("--first-seeds", nargs="+", type=int, default=[0], metavar="N")
     parser.add_argument("--protocol", help="check only this protocol")
     parser.add_argument("--workers", default="1", help="the cores of each check")

@@ -15,15 +15,15 @@ from inspect import isfunction
 from pathlib import Path
 from typing import Any
 
-from bench.blind_defects import text_with
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
 from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
 from malachi_model.checker.prove.solving import smt_script
-from tests.prove.test_prove_refuted import second
-from tests.support.large_defects import DEFECTS, seeded
-from tests.support.reached_states import judge_search
+from testbed.defects.blind_defects import text_with
+from testbed.defects.large_defects import DEFECTS, seeded
+from testbed.reached_states import judge_search
+from testbed.second_solver import second
 
 SCOPES = (
     "open-replicated-repaired",

@@ -30,14 +30,14 @@ from typing import NamedTuple
 
 import psutil
 
-from bench import blind_defects
-from bench.checkouts import COMMAND, Checkout, commit_all
 from bench.release import check
 from malachi_model.checker.model.calls.rules import COMPOSITE, RAFT, REFERENCE
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.scopes.naming import rules_of
 from malachi_model.reference import calling
+from testbed.checkouts import COMMAND, Checkout, commit_all
+from testbed.defects import blind_defects
 
 SCREEN = 24
 RULES = "checker/model/calls/rules.py"

@@ -10,23 +10,10 @@ from collections import Counter
 
 from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by, law_names_of
-from malachi_model.checker.model.mechanisms.goals import scope_kind
-from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import parse_name, scope_entry, settings_named
+from malachi_model.checker.model.scopes.naming import scope_entry
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
-
-
-def defaults_for(fault: Defect) -> list[Scope]:
-    """The counted scope of the fault's world in `raft`, then its kind in the other mode."""
-    own, kind = parse_name(fault.scope).world, scope_kind(settings_named(fault.scope) or World())
-    default = [each for each in SCOPES if each.is_counted]
-    twins = [each for each in default if each.mode == "raft" and parse_name(each.name).world == own]
-    others = (each for each in default if each.mode == "authoritative")
-    return twins + [
-        each for each in others if scope_kind(settings_named(each.name) or World()) == kind
-    ]
+from testbed.defects.default_scopes import defaults_for
 
 
 def noticed(fault: Defect) -> tuple[Scope, str] | None:

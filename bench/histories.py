@@ -37,12 +37,12 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from bench.checkouts import ROOT
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import read_events
-from tests.support.generated_histories import SHAPES, compared
-from tests.support.written_histories import many_keys, written
+from testbed.checkouts import ROOT
+from testbed.histories.generated_histories import SHAPES, compared
+from testbed.histories.written_histories import many_keys, written
 
 LOGS = 20_000
 EVENTS = 1_000_000

@@ -10,38 +10,23 @@ proved or cannot be judged.
 """
 
 import argparse
-import json
-import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from bench.checkouts import ROOT, Checkout
-from bench.pinned_patches import PatchError, patched
-
-PATCHES = ROOT / "tests/data/lossy_edits"
-PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--format", "json")
-
-
-def verdict_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
-    """Return the verdict of a proof, and its first reason."""
-    report = json.loads(done.stdout or "{}")
-    if "steps" not in report:
-        return "error", done.stderr.strip().rpartition("\n")[2]
-    steps = report["steps"]
-    reasons = [
-        f"{it['step']}: {law['law']}" for it in steps for law in it["laws"] if law["refuted"]
-    ]
-    reasons += [f"{it['step']}: {it['unknown']}" for it in steps if it["unknown"]]
-    return report["verdict"], reasons[0] if reasons else f"{len(steps)} obligations"
+from testbed.checkouts import Checkout
+from testbed.outcomes import PROVE, verdict_of
+from testbed.pinned_patches import LOSSY_EDITS, PatchError, patched
 
 
 def main() -> int:
     """Print a row for each patch, and the number of each verdict."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("paths", nargs="*", type=Path, default=[PATCHES], metavar="PATCH_OR_FOLDER")
+    parser.add_argument(
+        "paths", nargs="*", type=Path, default=[LOSSY_EDITS], metavar="PATCH_OR_FOLDER"
+    )
     parser.add_argument("--whole", action="store_true", help="also run the untouched obligations")
     parser.add_argument("--runs", default="200", metavar="N", help="the most runs near an edit")
     given = parser.parse_args()

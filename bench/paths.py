@@ -15,10 +15,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from bench.scene_cases import Difference, RandomDraw, departure, explored
-from bench.scenes import SCENES
 from malachi_model.checker.prove.paths import ExcludedError
 from malachi_model.checker.prove.stand_ins import symbolic_lengths
+from testbed.scenes.scene_cases import Difference, RandomDraw, departure, explored
+from testbed.scenes.scenes import SCENES
 
 INPUTS = 10_000
 PROCESSES = 2

@@ -4,56 +4,20 @@ One shows the end of a lesson beside the same steps under a defect. The other, f
 a failover of the target. Each has a checksum of what it shows, so a test notices if it is stale.
 """
 
-import zlib
-from pathlib import Path
 from shutil import which
 from threading import Thread
 
 from playwright.sync_api import Browser, sync_playwright
 
-from malachi_model.checker.tools.explorer.links import Link, checksum
-from malachi_model.checker.tools.explorer.screen_types import Screen, ScreenRequest
-from malachi_model.checker.tools.explorer.screens import handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
-from malachi_model.checker.tools.explorer.subjects import open_subject
-from malachi_model.checker.tools.explorer.terminal import box_lines
+from testbed.screenshots import FILE, HEADER, TARGET_FILE, mark, screen, target_screen
 
-FILE = Path(__file__).parent.parent / "diagrams" / "explorer.png"
-TARGET_FILE = FILE.with_name("target.png")
-TARGET_LESSON, TASK = "target-lesson-2", 5
-LESSON, DEFECT = "lesson-2", "D03"
 WIDTH = 1150
 """The width in pixels: just enough to show two sets of rules side by side."""
 SCALE = 900 / WIDTH
 """The picture is 900 pixels wide, as GitHub shows it."""
 GREY_TEXT = ["--disable-lcd-text"]
 """Without coloured edges on letters, the file is smaller and scales better."""
-HEADER = 33
-"""The length of a PNG file's signature and first chunk, in bytes."""
-
-
-def screen() -> Screen:
-    """Return the explorer's screen that the picture shows."""
-    return handle_request(
-        ScreenRequest(str(Link(LESSON, beside=DEFECT, steps=open_subject(LESSON).recorded)))
-    )
-
-
-def target_screen() -> Screen:
-    """Return the screen of a failover in which only the short copy has answered its fence."""
-    film = handle_request(ScreenRequest(TARGET_LESSON)).film
-    assert film is not None
-    return handle_request(ScreenRequest(TARGET_LESSON, frame=film.stops[TASK - 1]))
-
-
-def mark(shown: Screen) -> bytes:
-    """Return a PNG text chunk with a checksum of a screen's steps, states and broken invariants."""
-    sides = [
-        (side.rules, *box_lines(side.picture), *(each.sentence for each in side.violations))
-        for side in shown.sides
-    ]
-    text = f"Comment\0{checksum(str((shown.title, shown.labels, sides)))}".encode()
-    return len(text).to_bytes(4) + b"tEXt" + text + zlib.crc32(b"tEXt" + text).to_bytes(4)
 
 
 def shoot_comparison(browser: Browser, address: str) -> bytes:

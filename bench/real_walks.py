@@ -6,7 +6,6 @@ from itertools import cycle
 from random import Random
 from typing import Any
 
-from bench.walk_draft import Coverage, Draft
 from bench.walk_surroundings import Surroundings
 from malachi_model.checker.conform import real_values
 from malachi_model.checker.conform.real_values import TODAY
@@ -29,6 +28,7 @@ from malachi_model.spec.vocabulary import (
     Sequence,
     TopicName,
 )
+from testbed.walks.walk_draft import Coverage, Draft
 
 BROKERS = ("malachi@10.0.0.9", "malachi@10.0.0.10", "log-store.eu-west-1.example.internal")
 ABOUT = "calls with real values"

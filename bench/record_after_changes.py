@@ -22,8 +22,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from bench.checkouts import ROOT
-from bench.pinned_patches import PatchError, change_rules
+from testbed.checkouts import ROOT
+from testbed.pinned_patches import PatchError, change_rules
 
 CHANGES = (
     ROOT / "tests/data/blind_changes/correct-brief-views-for-commands.patch",  # a new field

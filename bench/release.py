@@ -10,11 +10,11 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import COMMAND, ROOT, Checkout
 from bench.peers.measuring import Run, run
 from bench.race import machine
 from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import COMMAND, ROOT, Checkout
 
 LIMIT = 3_600
 ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "roles", "tests")

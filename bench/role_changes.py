@@ -15,8 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import failure_of_role
-from bench.checkouts import ROOT, Checkout
-from bench.pinned_patches import patched
+from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import patched
 
 PATCHES = ROOT / "tests/data/role_changes"
 

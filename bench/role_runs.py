@@ -17,19 +17,19 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.role_mutants import ROLES, MutatedRole, Outcome, Recording, target_mutants
 from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.roles.default_runs import (
     SELECTED,
     case_names,
     edge_names,
-    fixed_names,
     plays_named,
     races_for,
     seeded_names,
 )
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from malachi_model.checker.tools.mutants.operators import last_line
+from testbed.mutants.role_mutants import ROLES, MutatedRole, Outcome, Recording, target_mutants
+from testbed.mutants.run_selection import select
 
 SURVIVORS = Path(__file__).with_name("role_survivors.json")
 BUDGETS = {"store": 20_000, "vnode": 14_000, "coordinator": 15_000, "frontend": 24_000}
@@ -38,33 +38,6 @@ BUDGETS = {"store": 20_000, "vnode": 14_000, "coordinator": 15_000, "frontend": 
 `python -m bench.release PATH --only roles` shows how long the default test then takes.
 """
 SEEDS = 39
-
-
-def select(
-    role: str, runs: Sequence[Recording], mutants: Sequence[MutatedRole], budget: int
-) -> list[Recording]:
-    """Return the runs to play beyond the fixed ones, the most telling first."""
-    by_cost = sorted(runs, key=lambda run: run.messages[role])
-    fixed_plays = plays_named([role], fixed_names([role]))
-    fixed = [run for run in by_cost if run.name in fixed_plays]
-    spare = [run for run in by_cost if run.name not in fixed_plays and run.is_as_written]
-    killed: dict[Recording, list[MutatedRole]] = {}
-    for mutant in mutants:
-        if mutant.killer_among(fixed) is None:
-            others = [run for run in spare if run not in killed]
-            if (run := mutant.killer_among([*killed, *others])) is not None:
-                killed.setdefault(run, []).append(mutant)
-    ranked = sorted(killed, key=lambda run: run.messages[role] / len(killed[run]))
-    ranked += (run for run in runs if run.name.startswith("random-") and run not in killed)
-    chosen = []
-    for run in ranked:
-        if run.messages[role] <= budget:
-            budget -= run.messages[role]
-            chosen.append(run)
-        else:
-            for mutant in killed.get(run, ()):
-                mutant.outcome = Outcome.KILLED_BEYOND_THE_BUDGET
-    return chosen
 
 
 def candidates(roles: Sequence[str], seeds: int) -> dict[str, list[Recording]]:

@@ -12,11 +12,11 @@ import re
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import ROOT, Checkout
-from bench.pinned_patches import patched
 from malachi_model.checker.commands.core.check_searches import recorded_states
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
+from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import patched
 
 BLIND = sorted((ROOT / "tests/data/blind_changes").glob("harmful-*.patch"))
 

@@ -20,16 +20,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from random import Random
 
-from bench.checkouts import ROOT
-from bench.conditions import OF_FRONTEND, OF_VIEW, Visit, places_in, watching
 from bench.real_walks import real_walks
 from bench.role_runs import update
-from bench.walk_draft import Coverage, Draft, MadeCall
 from bench.walk_moves import Mover, drawn_moves
 from bench.walk_mutants import Killers, MutatedFrontend, frontend_mutants, survivors_of
 from bench.walk_openings import cluster_scenarios, openings_of
 from bench.walk_surroundings import TOPICS
-from malachi_model.checker.conform.random_values import Walker
 from malachi_model.checker.conform.scenarios import Scenario, of_text, shipped_scenarios
 from malachi_model.checker.conform.selected_walks import (
     FILE,
@@ -42,13 +38,20 @@ from malachi_model.checker.conform.selected_walks import (
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.conform.walks import POLICIES, VNODES, profiles_of_walk
 from malachi_model.checker.model.calls.calls import PROFILES, Mode
-from malachi_model.checker.model.calls.environment import ReadEffect, new_backend
+from malachi_model.checker.model.calls.environment import new_backend
 from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.checker.model.findings.freedoms import keep_unlisted_heads
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from malachi_model.reference import refreshing
 from malachi_model.spec.commands import CreateTopic
-from malachi_model.spec.replies import Records
+from testbed.checkouts import ROOT
+from testbed.walks.conditions import OF_FRONTEND, OF_VIEW, Visit, watching
+from testbed.walks.walk_checks import (
+    UNCOVERED,
+    one_sided_conditions,
+    without_reads_below_a_copy,
+)
+from testbed.walks.walk_draft import Coverage, Draft, MadeCall
 
 WALKS, COST = 33, 75
 """How many walks of all profiles grow, and to which `Draft.cost`.
@@ -62,7 +65,6 @@ RUNS, OPENING = 40, 24
 SPARE_CALLS = 1_200
 """How many calls that were not taken are tried on a mutant that survives."""
 MODES: tuple[Mode, ...] = ("raft", "raft", "authoritative")
-UNCOVERED = ROOT / "tests" / "data" / "uncovered_by_scenarios.json"
 PLAIN_EXPIRY = """
 format = "malachi-case/1"
 name = "plain-expiry"
@@ -188,29 +190,6 @@ def without_idle_calls(draft: Draft) -> Scenario:
     return replace(draft.as_scenario(), steps=tuple(steps))
 
 
-def reads_below_a_copy(call: MadeCall) -> bool:
-    """Return whether a store answered a read with records that begin above the offset asked for.
-
-    That happens once a segment id is registered again with a lower start. The simulated store then
-    answers with the old copy, but a real one refuses (RDG-35), so no frontend has to expect it.
-    """
-    return any(
-        isinstance(each.effect, ReadEffect)
-        and isinstance(each.answer, Records)
-        and any((first.offset or 0) > each.effect.offset for first in each.answer.records[:1])
-        for each in call.did.exchanges
-    )
-
-
-def without_reads_below_a_copy(walk: Scenario) -> Scenario:
-    """Return a walk without the calls for which `reads_below_a_copy` holds."""
-    draft = Draft(Random(0), walk.world, [], Coverage())  # noqa: S311 - nothing is drawn
-    for step in walk.steps:
-        draft.add_step(step)
-    unreal = {call.steps - 1 for call in draft.calls if reads_below_a_copy(call)}
-    return replace(walk, steps=tuple(it for at, it in enumerate(walk.steps) if at not in unreal))
-
-
 def closing_steps(draft: Draft) -> tuple[Step, ...]:
     """Return `PLAIN_EXPIRY` if a head has expired in the draft: only both together show a bug."""
     drop = refreshing.drop_stale_active_segments
@@ -264,20 +243,6 @@ def build() -> None:
     calls = sum(isinstance(step, BrokerCall) for each in named for step in each.steps)
     left = f"{len(survivors)} of {len(every):,} mutants survive"
     print(f"{len(named)} walks with {calls:,} calls; {left}")
-
-
-def one_sided_conditions(scenarios: Iterable[Scenario]) -> list[str]:
-    """Return the places in a frontend's code that are not reached, or come out in one way only."""
-    seen: dict[str, set[object]] = {place: set() for place in places_in(OF_FRONTEND)}
-    with watching(OF_FRONTEND, has_circumstances=False) as visits:
-        for scenario in scenarios:
-            walker = Walker(Random(0), scenario.world)  # noqa: S311 - it draws nothing
-            for step in scenario.steps:
-                walker.add_step(step)
-        for visit in visits:
-            for place in visit.outcomes.keys() & seen.keys():
-                seen[place] |= visit.outcomes[place]
-    return sorted(place for place, outcomes in seen.items() if len(outcomes) <= 1)
 
 
 def surviving_mutants(scenarios: Iterable[Scenario], mutants: Iterable[Mutant]) -> list[Mutant]:

@@ -6,11 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Protocol
 
-from bench.checkouts import ROOT
-from bench.mutant_watch import function_of, mutated_code, with_code
-from bench.role_mutants import ROLES, InMemory, MutatedRole, target_mutants
 from bench.role_runs import SURVIVORS, update
-from bench.selected_walks import UNCOVERED, Builder, closing_steps, without_reads_below_a_copy
+from bench.selected_walks import Builder, closing_steps
 from bench.walk_mutants import MutatedFrontend, frontend_mutants
 from bench.walk_openings import openings_of, scenario_of_scope
 from malachi_model.checker.conform.roles.default_runs import CASES, SELECTED, plays_named
@@ -30,6 +27,10 @@ from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import name_of_run
 from malachi_model.checker.report.target_runs import save_run
 from malachi_model.checker.tools.mutants.mutants import Mutant
+from testbed.checkouts import ROOT
+from testbed.mutants.mutant_watch import function_of, mutated_code, with_code
+from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, target_mutants
+from testbed.walks.walk_checks import UNCOVERED, without_reads_below_a_copy
 
 
 class Gaps(Protocol):

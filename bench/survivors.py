@@ -18,11 +18,11 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from bench.mutant_watch import MutantWatch, function_of, mutated_code, with_code
 from bench.role_runs import update
 from bench.survivor_gaps import DocumentedGaps, Gaps, TargetGaps
 from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.tools.mutants.mutants import Mutant
+from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
 
 SORTED = Path(__file__).with_name("sorted_survivors.json")
 RUNS = 500

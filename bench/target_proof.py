@@ -14,7 +14,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from bench.checkouts import ROOT, Checkout
 from malachi_model.checker.model.network.random.random_runs import (
     play_seed,
     with_messages_judged,
@@ -23,8 +22,9 @@ from malachi_model.checker.prove.solving import Hearer, smt_script
 from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
-from tests.prove.test_prove_refuted import second
-from tests.support.target_edits import EDITS, seeded
+from testbed.checkouts import ROOT, Checkout
+from testbed.defects.target_edits import EDITS, seeded
+from testbed.second_solver import second
 
 EARLIER, MOST_TIMES = "0434f99f", 3
 MOST_ADDED = 0.1

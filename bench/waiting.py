@@ -8,13 +8,13 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import COMMAND, ROOT, Checkout
 from bench.peers import spin
 from bench.peers.fencecore import Size
 from bench.peers.figures import disagreement
 from bench.peers.measuring import FailedError, Run, run
 from bench.peers.workshop import MissingError, Ready, Workshop
 from bench.race import machine
+from testbed.checkouts import COMMAND, ROOT, Checkout
 
 LIMIT = 3_600
 PARTS = ("start", "check", "large", "spin", "tests")

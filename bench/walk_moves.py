@@ -7,7 +7,6 @@ number is drawn next to one that the frontend or the cluster holds, where condit
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from bench.walk_draft import Draft
 from bench.walk_surroundings import (
     BROKERS,
     Surroundings,
@@ -39,6 +38,7 @@ from malachi_model.spec.vocabulary import (
     SegmentId,
     State,
 )
+from testbed.walks.walk_draft import Draft
 
 REFOCUSED, OVERTAKEN, INFORMED = 0.2, 0.35, 0.15
 """How often, before a task, the focus changes, others act, and the frontend gets a view."""

@@ -17,9 +17,6 @@ from pathlib import Path
 from types import CodeType
 from typing import Any, NoReturn
 
-from bench.conditions import OF_FRONTEND, module_named
-from bench.mutant_watch import mutated_code
-from bench.walk_draft import Draft, MadeCall
 from malachi_model import reference
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.messages import Limits
@@ -33,6 +30,9 @@ from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes
 from malachi_model.checker.tools.mutants.patches import REFERENCE
 from malachi_model.reference.frontend import Frontend
+from testbed.mutants.mutant_watch import mutated_code
+from testbed.walks.conditions import OF_FRONTEND, module_named
+from testbed.walks.walk_draft import Draft, MadeCall
 
 PLAYS = 4
 """How many scenarios are played for a mutant while walks are built.

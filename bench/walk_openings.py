@@ -7,7 +7,6 @@ which the commands and appends of the others come as steps from outside.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from bench.walk_draft import Draft
 from malachi_model.checker.conform.defensive import realistic_scenario
 from malachi_model.checker.conform.scenarios import Scenario, scenario_of_case
 from malachi_model.checker.conform.selected_walks import FRONTEND
@@ -23,6 +22,7 @@ from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.search.simulation import simulate
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.spec.commands import OtherCommand
+from testbed.walks.walk_draft import Draft
 
 
 def cluster_scenarios(runs: int) -> Iterator[Scenario]:

@@ -2,7 +2,6 @@
 
 from random import Random
 
-from bench.walk_draft import Draft
 from malachi_model.checker.conform.random_values import GROUPS, POLICY_NAMES
 from malachi_model.checker.conform.steps import outer_event
 from malachi_model.reference.controlplane import active_segment, segments_of
@@ -23,6 +22,7 @@ from malachi_model.spec.vocabulary import (
     State,
     TopicName,
 )
+from testbed.walks.walk_draft import Draft
 
 BROKERS = tuple(Broker(f"b{number}") for number in (1, 2, 3, 4, 5, 10))
 TOPICS = (TopicName("t"), TopicName("u"), TopicName("tt"))

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG|REP|TGT)-\d+\b")
 KEEPS = re.compile(r"# Keeps ([^:\n]*)")
 CITED = re.compile(r"\[([A-Z]{3}-\d+(?:, [A-Z]{3}-\d+)*)\]")
-FOLDERS = ("spec", "reference", "checker", "tests")
+FOLDERS = ("spec", "reference", "checker", "testbed", "tests")
 APART = frozenset(
     (
         # What is wrong on purpose, or is no part of the protocol.

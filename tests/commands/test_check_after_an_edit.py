@@ -11,8 +11,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench.cache import result
-from bench.checkouts import Checkout, commit_all
 from malachi_model.checker.commands.core import check_report, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
@@ -20,6 +18,8 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.tools.compare import changed_sizes
 from malachi_model.checker.tools.compare.changed_sizes import Reachable
+from testbed.checkouts import Checkout, commit_all
+from testbed.outcomes import result
 from tests.support.search_models import below, counters
 
 WRITING, REFRESHING = "moves", "overlap"

@@ -6,7 +6,6 @@ import shutil
 
 import pytest
 
-from bench.checkouts import Checkout, commit_all
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.rules import REFERENCE
 from malachi_model.checker.model.cluster.ordered import parse_step
@@ -14,6 +13,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.shrinking import PathShrinker, script_of
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import Checkout, commit_all
 
 pytestmark = [
     pytest.mark.slow,

@@ -11,8 +11,8 @@ from zipfile import ZipFile
 
 import pytest
 
-from bench.checkouts import Checkout
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import Checkout
 
 pytestmark = pytest.mark.slow
 

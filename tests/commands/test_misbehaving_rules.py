@@ -10,8 +10,8 @@ import time
 
 import pytest
 
-from bench.checkouts import COMMAND, ROOT, Checkout, commit_all
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import COMMAND, ROOT, Checkout, commit_all
 from tests.support.junit_files import is_red, schema_errors
 
 ROLLING, SCOPE = "reference/rolling.py", "client-roll"

@@ -7,7 +7,6 @@ from datetime import date
 
 import pytest
 
-from bench.causes import TODAY, clauses_of, first_clause, passes, results_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.defensive import realistic_scenario
@@ -37,6 +36,7 @@ from malachi_model.checker.conform.walks import walk
 from malachi_model.checker.observe.simulation.known_failures import known_mismatches
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import clauses
+from testbed.defects.causes import TODAY, clauses_of, first_clause, passes, results_of
 from tests.support.conformance import SERVE
 
 

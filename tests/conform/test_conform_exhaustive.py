@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 import malachi_model.checker.conform.adapters
-from bench.edges import edges
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import AnswerFun, InProcess, PythonAdapter
 from malachi_model.checker.conform.exhaustive import (
@@ -48,6 +47,7 @@ from malachi_model.spec.vocabulary import (
     Sequence,
     TopicName,
 )
+from testbed.scenes.edges import edges
 from tests.support.conformance import created, judged
 
 ROOT = RangeId(TopicName("t"), Sequence(0))

@@ -9,14 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.blind_defects import text_with
-from bench.blind_frontends import failures_of
-from bench.checkouts import ROOT, Checkout
-from bench.selected_walks import (
-    UNCOVERED,
-    one_sided_conditions,
-    without_reads_below_a_copy,
-)
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.defensive import realistic_scenario
@@ -36,6 +28,10 @@ from malachi_model.checker.model.findings.freedoms import READINGS, compose_rule
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.freedoms import FREEDOMS
 from malachi_model.spec.replies import Eof
+from testbed.checkouts import ROOT, Checkout
+from testbed.defects.blind_defects import text_with
+from testbed.outcomes import failures_of
+from testbed.walks.walk_checks import UNCOVERED, one_sided_conditions, without_reads_below_a_copy
 
 MISTAKES = tomllib.loads(
     (Path(__file__).parents[1] / "data" / "frontend_defects.toml").read_text("utf-8")

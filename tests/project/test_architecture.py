@@ -15,6 +15,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 FLOORS = ("spec", "reference", "checker")
+DEVELOPMENT = ("bench", "testbed", "tests")
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
@@ -33,8 +34,8 @@ KNOWN = {dotted(path) for path in modules()}
 
 
 @cache
-def imports(path: Path) -> list[str]:
-    """The modules of the three floors that a module imports, wherever in it."""
+def imports(path: Path, packages: tuple[str, ...] = FLOORS) -> list[str]:
+    """The modules of some packages that a module imports, wherever in it."""
     found = []
     for node in ast.walk(ast.parse(path.read_text("utf-8"))):
         names: list[str] = []
@@ -45,7 +46,7 @@ def imports(path: Path) -> list[str]:
             names = [f"{module}{alias.name}" for alias in node.names]
             names = [name if name in KNOWN else module[:-1] for name in names]
         found += names
-    return [name for name in found if name.split(".")[0] in FLOORS]
+    return [name for name in found if name.split(".")[0] in packages]
 
 
 def name_of(path: Path) -> str:
@@ -80,6 +81,19 @@ def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> Non
     assert found == []
 
 
+@pytest.mark.parametrize("folder", [*FLOORS, *DEVELOPMENT])
+def test_tests_and_benchmarks_share_code_only_through_the_testbed(folder) -> None:
+    """The tests of the benchmarks themselves, in `tests/bench`, are the one exception."""
+    shared = {folder, "testbed"} if folder in DEVELOPMENT else set()
+    banned = tuple(each for each in DEVELOPMENT if each not in shared)
+    paths = {*(ROOT / folder).rglob("*.py")} - {*(ROOT / "tests/bench").glob("test_*.py")}
+
+    found = [(name_of(path), name) for path in sorted(paths) for name in imports(path, banned)]
+
+    assert paths
+    assert found == [], "move what both need to `testbed`"
+
+
 def test_no_module_imports_itself_in_a_circle() -> None:
     graph = nx.DiGraph((dotted(path), name) for path in modules() for name in imports(path))
 
@@ -104,7 +118,7 @@ def test_only_one_module_inserts_probes() -> None:
     """A node that is added to a parsed function cannot be compiled until it has a location."""
     adds_code = re.compile(r"NodeTransformer|fix_missing_locations|copy_location")
 
-    sources = [*modules(), *(ROOT / "bench").rglob("*.py")]
+    sources = [*modules(), *(ROOT / "bench").rglob("*.py"), *(ROOT / "testbed").rglob("*.py")]
 
     rewriters = {name_of(it) for it in sources if adds_code.search(it.read_text("utf-8"))}
 

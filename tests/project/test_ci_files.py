@@ -13,8 +13,8 @@ import pytest
 import yaml
 from markdown_it import MarkdownIt
 
-from bench.checkouts import commit_all
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
+from testbed.checkouts import commit_all
 
 ROOT = Path(__file__).resolve().parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text("utf-8"))

@@ -30,7 +30,7 @@ DOCS = ROOT / "docs"
 TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
 SOURCES = ("spec", "reference", "checker", "src")
-FOLDERS = (*SOURCES, "tests", "bench", "docs", "diagrams", ".ci")
+FOLDERS = (*SOURCES, "tests", "bench", "testbed", "docs", "diagrams", ".ci")
 
 BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 ADD_TO = re.compile(r"[Aa]dd [^\n]*?to (?:the class `(\w+)` in )?`([\w/.]+)`:\n\n\Z")

@@ -6,8 +6,8 @@ from zipfile import ZipFile
 
 import pytest
 
-from bench.checkouts import ROOT, Checkout
-from bench.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
+from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
 
 PATCHES = sorted((ROOT / "tests/data").rglob("*.patch"))
 STORE = "reference/target/store.py"

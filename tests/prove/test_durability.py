@@ -36,9 +36,9 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
 from malachi_model.spec.replies import SegmentExists
 from malachi_model.spec.vocabulary import Record
-from tests.prove.test_prove_refuted import second
-from tests.support.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded
-from tests.support.reached_states import judge_search
+from testbed.defects.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded
+from testbed.reached_states import judge_search
+from testbed.second_solver import second
 from tests.support.schemas import validator
 from tests.support.sharing import shared
 

@@ -9,11 +9,10 @@ import sys
 
 import pytest
 
-from bench.checkouts import ROOT, Checkout
-from bench.design_changes import PATCHES as DESIGN_CHANGES
-from bench.lossy_edits import PATCHES, PROVE, verdict_of
-from bench.pinned_patches import patched
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import ROOT, Checkout
+from testbed.outcomes import PROVE, verdict_of
+from testbed.pinned_patches import DESIGN_CHANGES, LOSSY_EDITS, patched
 
 pytestmark = [
     pytest.mark.slow,
@@ -41,7 +40,7 @@ def news_after_edit(copy):
 @pytest.mark.long_except("leader-only-field")
 @pytest.mark.parametrize(
     "patch",
-    [*sorted(PATCHES.glob("*.patch")), DESIGN_CHANGES / "harmful-seal-by-two.patch"],
+    [*sorted(LOSSY_EDITS.glob("*.patch")), DESIGN_CHANGES / "harmful-seal-by-two.patch"],
     ids=lambda patch: patch.stem,
 )
 def test_an_edit_that_loses_records_is_refuted(copy, patch):
@@ -52,7 +51,9 @@ def test_an_edit_that_loses_records_is_refuted(copy, patch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("patch", sorted(PATCHES.glob("undecided/*")), ids=lambda patch: patch.stem)
+@pytest.mark.parametrize(
+    "patch", sorted(LOSSY_EDITS.glob("undecided/*")), ids=lambda patch: patch.stem
+)
 def test_an_edit_that_loses_records_only_beyond_the_bounds_is_not_proved(copy, patch):
     with patched(copy, patch):
         verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))

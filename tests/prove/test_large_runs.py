@@ -12,7 +12,7 @@ from malachi_model.checker.prove.target.large_runs import DIMENSIONS, Run, refut
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target.values import Segment
 from malachi_model.spec.vocabulary import Page, Placement
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 
 NEW = "    new = span.between(copy.span.end, span.end)\n"
 EDITS = {

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from bench.scene_cases import departure, difference, explored, with_quotients
-from bench.scenes import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
 from malachi_model.checker.prove.paths import ReplayedDraw
+from testbed.scenes.scene_cases import departure, difference, explored, with_quotients
+from testbed.scenes.scenes import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
 from tests.spec.test_spec_clauses import FUNCTIONS, NEIGHBOURS
 from tests.support.path_coverage import overlapping, uncovered
 

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from bench.scene_cases import RandomDraw
 from malachi_model.checker.model.mechanisms.variables import RANGE
 from malachi_model.checker.prove.exact_pages import (
     IterationDoneError,
@@ -25,6 +24,7 @@ from malachi_model.spec.laws import reading
 from malachi_model.spec.truth import Passage
 from malachi_model.spec.vocabulary import Count, Cursor, Offset, Origin, Page, Record, Skip
 from malachi_model.spec.vocabulary import Source as SourceOf
+from testbed.scenes.scene_cases import RandomDraw
 from tests.support.refuting import refuted
 
 BILLION = 1_000_000_000

@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-import cvc5
 import pytest
 
 from malachi_model.checker.commands.main import run
@@ -37,6 +36,7 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Dispatch, Offset
+from testbed.second_solver import second
 from tests.support.schemas import validator
 
 RESTING: Mapping[str, tuple[str, str, int]] = {
@@ -357,18 +357,6 @@ def test_another_solver_gives_the_same_answers_to_what_is_exported(
     answers = [path.stem.partition("-")[2] for path in found]
     assert set(answers) == {"sat", "unsat"}
     assert [second(path.read_text("utf-8")) for path in found] == answers
-
-
-def second(script: str) -> str:
-    """What cvc5 answers."""
-    solver = cvc5.Solver(cvc5.TermManager())
-    parser = cvc5.InputParser(solver)
-    parser.setStringInput(cvc5.InputLanguage.SMT_LIB_2_6, script, "it")
-    symbols = parser.getSymbolManager()
-    said = ""
-    while not (command := parser.nextCommand()).isNull():
-        said += command.invoke(solver, symbols)
-    return said.strip()
 
 
 def test_a_folder_that_cannot_be_made_is_told(

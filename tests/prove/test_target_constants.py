@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.prove.target.constants import constants_of, untested_constants
 from malachi_model.checker.prove.target.lazy import FEW
 from malachi_model.reference.target.store import SMALL_TAIL_BYTES
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 
 
 @pytest.mark.slow_except(every=3)

@@ -29,7 +29,7 @@ from malachi_model.reference.target.messages import Status, Unavailable
 from malachi_model.reference.target.ring import owner_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 
 
 @dataclass(frozen=True)

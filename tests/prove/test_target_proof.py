@@ -23,7 +23,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import RequestId, Span
 from malachi_model.spec.vocabulary import RangeId, SegmentId
-from tests.support.target_edits import EDITS, LARGE, edited, seeded
+from testbed.defects.target_edits import EDITS, LARGE, edited, seeded
 
 PROVE = ["prove", "--protocol", "target", "--jobs", "1"]
 

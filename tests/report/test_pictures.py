@@ -10,7 +10,6 @@ import networkx as nx
 import pytest
 from playwright.sync_api import sync_playwright
 
-from bench import picture
 from malachi_model.checker.model.findings.bugs import HOLES
 from malachi_model.checker.model.findings.today import status_of
 from malachi_model.checker.report.diagrams import (
@@ -29,6 +28,7 @@ from malachi_model.checker.report.sequence_diagrams import (
 from malachi_model.checker.report.stories import FieldRow, Story, state_tables, stories
 from malachi_model.checker.search.report import LawReport, Move, Trace
 from malachi_model.checker.tools.explain.by_name import explanation_of
+from testbed import screenshots
 
 FOLDER = Path(__file__).resolve().parents[2] / "diagrams"
 SVG = "{http://www.w3.org/2000/svg}"
@@ -124,18 +124,18 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
 
 def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
     """Run `python -m bench.picture`, and commit what it writes."""
-    png, shown = picture.FILE.read_bytes(), picture.screen()
+    png, shown = screenshots.FILE.read_bytes(), screenshots.screen()
 
-    assert png[picture.HEADER :].startswith(picture.mark(shown))
+    assert png[screenshots.HEADER :].startswith(screenshots.mark(shown))
     assert len(png) < 150_000
     assert [bool(side.violations) for side in shown.sides] == [False, True]
 
 
 def test_the_picture_of_the_target_is_small_and_not_stale() -> None:
     """Run `python -m bench.picture`, and commit what it writes."""
-    png = picture.TARGET_FILE.read_bytes()
+    png = screenshots.TARGET_FILE.read_bytes()
 
-    assert png[picture.HEADER :].startswith(picture.mark(picture.target_screen()))
+    assert png[screenshots.HEADER :].startswith(screenshots.mark(screenshots.target_screen()))
     assert len(png) < 150_000
 
 

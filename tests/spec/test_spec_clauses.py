@@ -102,7 +102,7 @@ def test_a_title_is_a_phrase_and_no_sentence() -> None:
     assert [clause.id for clause in clauses() if not re.fullmatch(r".*\w", clause.title)] == []
 
 
-@pytest.mark.parametrize("folder", ["spec", "reference", "checker", "tests"])
+@pytest.mark.parametrize("folder", ["spec", "reference", "checker", "testbed", "tests"])
 def test_every_clause_that_is_cited_is_written(folder: str) -> None:
     written = {clause.id for clause in clauses()}
 

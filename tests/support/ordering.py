@@ -6,7 +6,7 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
-FOLDERS = ("spec", "reference", "checker", "bench", "tests")
+FOLDERS = ("spec", "reference", "checker", "bench", "testbed", "tests")
 IMPORT = re.compile(r"^ *(?:from ([\w.]+) )?import (\([^)]*|.*)", re.MULTILINE)
 
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import combinations
 
-from bench.scene_cases import domain_of
 from malachi_model.checker.prove.integers import Atom
 from malachi_model.checker.prove.paths import CodePath
 from malachi_model.checker.prove.solving import Clause, Solver, Values
+from testbed.scenes.scene_cases import domain_of
 
 
 def outside(domain: Iterable[Atom], conditions: Sequence[Clause]) -> Values | None:

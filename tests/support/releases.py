@@ -1,36 +1,20 @@
 """The data that the releases wrote, with the listed differences applied, and their comparison."""
 
-import gzip
 import json
 import re
-import tarfile
 import tomllib
 from copy import deepcopy
 from dataclasses import MISSING, fields, is_dataclass
 from hashlib import sha256
-from pathlib import Path
 
 from malachi_model.checker.tools.explorer.links import parse_link
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
+from testbed.releases import DATA, RELEASES, released
 
-DATA = Path(__file__).parents[1] / "data" / "released"
-RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f", "b518dc47")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 SIZES = ("states", "transitions", "depth")
 GONE = object()
-
-
-def released(release, name):
-    """Return one file of a release."""
-    return json.loads(gzip.decompress((DATA / release / f"{name}.json.gz").read_bytes()))
-
-
-def unpack(archive, folder):
-    """Unpack the files that a release wrote."""
-    with tarfile.open(archive) as opened:
-        opened.extraction_filter = getattr(tarfile, "data_filter", None)  # from Python 3.11.4 on
-        opened.extractall(folder)  # noqa: S202 - our own archives
 
 
 def fields_of(value):

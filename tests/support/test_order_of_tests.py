@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from bench.checkouts import commit_all
+from testbed.checkouts import commit_all
 from tests.support.ordering import rank_by_changes
 
 FILES = {

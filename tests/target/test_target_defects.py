@@ -6,8 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from bench.blind_defects import OF_THE_TARGET
-from bench.checkouts import ROOT
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.defects.target import catalogue
@@ -17,6 +15,8 @@ from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.report.target_defects import play_defect
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import sentence_of
+from testbed.checkouts import ROOT
+from testbed.defects.blind_defects import OF_THE_TARGET
 from tests.support.schemas import validator
 
 ARRANGEMENTS = {each.shown_in.arrange.__name__: each.shown_in for each in TARGET_DEFECTS}

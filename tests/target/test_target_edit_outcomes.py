@@ -9,9 +9,6 @@ from zipfile import ZipFile
 import pytest
 from junitparser import JUnitXml
 
-from bench.checkouts import Checkout
-from bench.design_changes import PATCHES, outcome_of
-from bench.pinned_patches import patched
 from malachi_model.checker.commands.core import check_run, check_selection, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
@@ -26,6 +23,9 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.rule_edits import rule_edit
 from malachi_model.reference.target.messages import Fence
+from testbed.checkouts import Checkout
+from testbed.outcomes import outcome_of
+from testbed.pinned_patches import DESIGN_CHANGES, patched
 from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow
@@ -191,7 +191,7 @@ def test_each_arranged_run_is_played_near_an_edit(record_fences):
     "name", ["design_changes/correct-new-message", "earlier_changes/correct-settled-primary-seals"]
 )
 def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
-    with patched(copy, PATCHES.parent / f"{name}.patch"):
+    with patched(copy, DESIGN_CHANGES.parent / f"{name}.patch"):
         done = small_check(copy, *CHECK)
 
     assert outcome_of(done)[0] == "changed", done.stderr
@@ -199,10 +199,11 @@ def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
 
 @pytest.mark.long  # the guide on design changes has a broken edit in each run of CI
 @pytest.mark.parametrize(
-    "name", [*sorted(it.stem for it in PATCHES.glob("harmful-*")), "chunks-naive", "hard-to-read"]
+    "name",
+    [*sorted(it.stem for it in DESIGN_CHANGES.glob("harmful-*")), "chunks-naive", "hard-to-read"],
 )
 def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
-    with patched(copy, PATCHES / f"{name}.patch"):
+    with patched(copy, DESIGN_CHANGES / f"{name}.patch"):
         done = copy.run(*CHECK, "-x", "--format", "json", "--out", str(tmp_path))
         again = copy.run("run", str(tmp_path))
 
@@ -212,7 +213,7 @@ def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("patch", sorted(PATCHES.glob("correct-*")), ids=lambda it: it.stem)
+@pytest.mark.parametrize("patch", sorted(DESIGN_CHANGES.glob("correct-*")), ids=lambda it: it.stem)
 def test_a_correct_change_is_not_broken(copy, patch):
     with patched(copy, patch):
         done = copy.run(*CHECK, "-x", "--format", "json")
@@ -232,7 +233,7 @@ def test_acknowledging_at_all_replicas_is_a_change(copy):
 @pytest.mark.long
 def test_a_correct_change_is_recorded_and_goes_to_the_proof(tmp_path):
     own = Checkout(tmp_path)
-    with patched(own, PATCHES / "correct-bounded-replicate.patch"):
+    with patched(own, DESIGN_CHANGES / "correct-bounded-replicate.patch"):
         done = small_check(own, *CHECK[:-1], "--record", runs=200)
 
     report = json.loads(done.stdout)

@@ -17,7 +17,7 @@ from malachi_model.checker.model.network.simulator.new_settings import (
 from malachi_model.checker.model.sampling import guided_runs
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.values import Disk, Settings
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 from tests.support.target_stage import Stage
 
 

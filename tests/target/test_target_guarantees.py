@@ -18,7 +18,7 @@ from malachi_model.checker.model.network.random.random_runs import (
 )
 from malachi_model.checker.model.network.simulator.actions import LoseDisk
 from malachi_model.reference.target.store import SMALL_TAIL_BYTES
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 from tests.support.target_stage import Stage
 
 

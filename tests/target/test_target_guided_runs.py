@@ -1,9 +1,10 @@
 """What the edit-guided runs of the target make of an edit: its numbers, messages and follow-ups."""
 
+import subprocess
+import sys
+
 import pytest
 
-from bench.checkouts import ROOT, Checkout
-from bench.guided_runs import measure_in
 from malachi_model.checker.model.defects.target.load_arrangements import busy_healing
 from malachi_model.checker.model.network.playing.forks import forked
 from malachi_model.checker.model.network.playing.player import Player
@@ -36,6 +37,7 @@ from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Tail
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
+from testbed.checkouts import ROOT
 
 STORE = "target/store.py"
 HIGH_WATER_MARK = "[segment.majority - 1]"
@@ -201,11 +203,6 @@ def test_healing_that_keeps_making_progress_may_take_longer_than_its_deadline():
     assert stage.end_faults(Serve(0, (TOPIC,), busy_rounds=0, demands_causes=False))
 
 
-@pytest.fixture(scope="module")
-def copy(tmp_path_factory):
-    return Checkout(tmp_path_factory.mktemp("guided"))
-
-
 @pytest.mark.slow
 @pytest.mark.long_except("design_changes/harmful-capped-read")
 @pytest.mark.parametrize(
@@ -217,7 +214,9 @@ def copy(tmp_path_factory):
         "blind_changes/harmful-short-part-ids",
     ],
 )
-def test_the_guided_runs_alone_find_harm_that_ordinary_runs_miss(copy, name):
-    done = measure_in(copy, DATA / f"{name}.patch")
+def test_the_guided_runs_alone_find_harm_that_ordinary_runs_miss(name):
+    command = [sys.executable, "-m", "bench.guided_runs", DATA / f"{name}.patch"]
+
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert " broken " in done.stdout, done.stderr

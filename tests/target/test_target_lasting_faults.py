@@ -9,7 +9,7 @@ from malachi_model.checker.model.network.random.random_runs import play_script
 from malachi_model.checker.model.network.simulator.actions import LoseDisk
 from malachi_model.reference.target.messages import CheckHealth, Unavailable
 from malachi_model.spec.vocabulary import Placement
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 from tests.support.target_stage import Stage, batch, either, kind
 
 

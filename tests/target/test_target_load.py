@@ -18,7 +18,7 @@ from malachi_model.checker.model.network.simulator.nodes import roles_in
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.reference.target.messages import Consume
 from malachi_model.reference.target.values import Policy
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 from tests.support.target_stage import Stage
 
 DEFAULT_RUNS = TARGET_RUNS[Level.QUICK]  # read at import, since a fixture lowers it

@@ -35,7 +35,7 @@ from malachi_model.reference.target.values import Disk
 from malachi_model.spec.commands import MergeRanges, SealTopic, SplitRange
 from malachi_model.spec.replies import AlreadyExists, InvalidArgument, NoSuchTopic, Ok, RangeSealed
 from malachi_model.spec.vocabulary import Cursor, Page, Record
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 from tests.support.target_histories import lines_of, verdict_of
 from tests.support.target_stage import ROOT, Stage, batch, kind
 

@@ -9,7 +9,7 @@ from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Produce, Tail
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.vocabulary import Record
-from tests.support.target_edits import edited
+from testbed.defects.target_edits import edited
 
 HOUR = 3_600_000
 

@@ -10,7 +10,6 @@ from hashlib import sha256
 import pytest
 from jsonschema import Draft202012Validator
 
-from bench.checkouts import Checkout
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target.catalogue import (
     TARGET_DEFECTS,
@@ -45,7 +44,9 @@ from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.frozen_rules import FrozenRules
 from malachi_model.reference.target.messages import Message, PastEnd
 from malachi_model.reference.target.values import Settings
-from tests.support.releases import DATA, hash_of_sent, released, unpack
+from testbed.checkouts import Checkout
+from testbed.releases import DATA, released, unpack
+from tests.support.releases import hash_of_sent
 
 RELEASE_OF = {1: "0434f99f", 2: "b518dc47"}
 RELEASE = RELEASE_OF[1]

@@ -27,8 +27,8 @@ from malachi_model.reference.target.messages import (
     Roll,
 )
 from malachi_model.spec.commands import SplitRange
+from testbed.defects.target_edits import edited
 from tests.support.sampling import sample_and_sweep
-from tests.support.target_edits import edited
 from tests.support.target_stage import ROOT, Stage, batch, kind
 
 UNSERVED = {"every_valid_request_succeeds"}

@@ -8,9 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from bench.checkouts import Checkout
-from bench.design_changes import PATCHES
-from bench.pinned_patches import patched
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, small_layout
@@ -25,6 +22,8 @@ from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.edits import Edit, OldVersion
 from malachi_model.reference.target.values import Log, Settings, Topic
 from malachi_model.spec.maps import Map
+from testbed.checkouts import Checkout
+from testbed.pinned_patches import DESIGN_CHANGES, patched
 
 EARLY_ACK = target_defect_named("T05")
 NUMBERS = re.compile(r" *(\d+)(?:-(\d+))?\. ")
@@ -135,7 +134,7 @@ def test_only_the_edited_lines_that_ran_are_shown():
 @pytest.mark.slow
 def test_an_edit_that_blanks_a_log_in_a_view_explains_itself(tmp_path):
     copy = Checkout(tmp_path)
-    with patched(copy, PATCHES / "hard-to-read.patch"):
+    with patched(copy, DESIGN_CHANGES / "hard-to-read.patch"):
         done = subprocess.run(
             [sys.executable, "-c", RETIRED_LOG_OMITTED],
             cwd=copy.root,

@@ -8,7 +8,6 @@ import shutil
 
 import pytest
 
-from bench.checkouts import Checkout
 from malachi_model.checker.commands.proofs.target import prove_until_refuted
 from malachi_model.checker.model.scopes.scope_types import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -16,6 +15,7 @@ from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import Checkout
 
 pytestmark = [
     pytest.mark.slow,

@@ -8,7 +8,6 @@ from zipfile import ZipFile
 
 import pytest
 
-from bench.checkouts import ROOT
 from malachi_model.checker.commands.core import check_run, check_selection, protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
@@ -21,6 +20,7 @@ from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules, snapshots
 from malachi_model.checker.versions.snapshots import Snapshot
+from testbed.checkouts import ROOT
 
 pytestmark = pytest.mark.slow
 STORE, LOCATE = "reference/target/store.py", "a store gets Locate"

@@ -200,7 +200,7 @@ def _collected_tests(answer: Answer) -> tuple[str, ...]:
 
 
 ROOT = Path(__file__).resolve().parents[3]
-FLOORS = ("spec", "reference", "checker", "tests")
+FLOORS = ("spec", "reference", "checker", "testbed", "tests")
 REACHES = ("malachi_model.reference", "tests.support.oracles", "malachi_model.checker.model.cases")
 """The modules that run the reference. A test file is used on mutants only if it imports one."""
 OTHERS = (

@@ -23,7 +23,7 @@ from malachi_model.spec.maps import Map
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
 """The types of the constants that a mutant can replace."""
 REFERENCE = "malachi_model.reference"
-PACKAGES = {"malachi_model", "tests"}
+PACKAGES = {"malachi_model", "testbed", "tests"}
 
 
 def install_mutant(name: str, code: CodeType) -> None:

@@ -4,8 +4,6 @@ from functools import partial
 
 import pytest
 
-from bench.mutant_watch import MutantWatch, function_of, mutated_code, with_code
-from bench.role_mutants import ROLES, MutatedRole, target_mutants
 from malachi_model.checker.conform.roles.default_runs import (
     CASES,
     case_names,
@@ -14,6 +12,8 @@ from malachi_model.checker.conform.roles.default_runs import (
 )
 from malachi_model.checker.model.cases.case_files import load_case
 from malachi_model.checker.model.network.random.random_runs import play_seed
+from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
+from testbed.mutants.role_mutants import ROLES, MutatedRole, target_mutants
 
 pytestmark = pytest.mark.slow
 

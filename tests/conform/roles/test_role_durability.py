@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from bench.storage_variants import STORE_JS, VARIANTS, with_log
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.progress import METER
 from malachi_model.reference.target.events import Start
+from testbed.defects.stores import STORE_JS, VARIANTS, with_log
 from tests.support.roles import try_few_faults
 
 pytestmark = [

@@ -20,7 +20,7 @@ from malachi_model.checker.conform.roles.trials import blame
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy
-from tests.support.releases import DATA, unpack
+from testbed.releases import DATA, unpack
 from tests.support.roles import ROLES, play
 
 pytestmark = [

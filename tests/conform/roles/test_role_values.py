@@ -4,8 +4,6 @@ import json
 
 import pytest
 
-from bench.role_mutants import MutatedRole, Outcome, Recording, porting_mutants
-from bench.role_runs import select
 from malachi_model.checker.conform.roles.default_runs import (
     SELECTED,
     default_names,
@@ -15,6 +13,8 @@ from malachi_model.checker.conform.roles.default_runs import (
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.report.target_runs import save_run
+from testbed.mutants.role_mutants import MutatedRole, Outcome, Recording, porting_mutants
+from testbed.mutants.run_selection import select
 from tests.support.roles import first_failure, programs_of
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from malachi_model.checker.model.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
 from malachi_model.checker.tools.explorer.stages import ModelStepper
-from tests.support.releases import released
+from testbed.releases import released
 
 BATCH = r"f\d\.\d"
 STORED = re.compile(rf"({BATCH})\b.* stored at (\d+)(?: to (\d+))?")

@@ -2,8 +2,9 @@
 
 import pytest
 
-from bench.blind_defects import DEFECTS, broken_invariant, text_with
-from bench.checkouts import ROOT, Checkout
+from testbed.checkouts import ROOT, Checkout
+from testbed.defects.blind_defects import DEFECTS, text_with
+from testbed.outcomes import broken_invariant
 
 BY_NAME = {each["name"]: each for each in DEFECTS}
 RARE = (

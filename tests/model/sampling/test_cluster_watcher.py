@@ -5,9 +5,6 @@ from itertools import pairwise
 
 import pytest
 
-from bench.checkouts import Checkout
-from bench.design_changes import PATCHES
-from bench.pinned_patches import patched
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.arguments import draw_positions
@@ -19,6 +16,8 @@ from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.versions.recorded_rules import current_sources
 from malachi_model.checker.versions.rule_edits import RuleEdit
+from testbed.checkouts import Checkout
+from testbed.pinned_patches import DESIGN_CHANGES, patched
 
 pytestmark = pytest.mark.slow
 
@@ -150,7 +149,7 @@ def test_another_hash_is_not_blamed_for_the_holes_that_it_moves(tmp_path):
 def test_a_mistake_that_needs_a_rare_state_is_broken(name, tmp_path):
     copy = Checkout(tmp_path)
 
-    with patched(copy, PATCHES / f"{name}.patch"):
+    with patched(copy, DESIGN_CHANGES / f"{name}.patch"):
         done = copy.run("check", "-x", "--format", "json")
 
     assert json.loads(done.stdout)["edit"]["outcome"] == "broken"

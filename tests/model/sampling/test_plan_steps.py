@@ -2,7 +2,6 @@
 
 import pytest
 
-from bench import plan_steps
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.ordered import parse_step
 from malachi_model.checker.model.cluster.settings import Script
@@ -114,12 +113,3 @@ def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_hole(repairs):
 def test_new_range_ids_end_that_loss():
     assert played(WIPED_NAMESAKE, ["fetch-topic"])[0].broken == {"no_acknowledged_record_is_lost"}
     assert played(WIPED_NAMESAKE, ["new-range-ids"])[0].broken == set()
-
-
-def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
-    verdicts = iter([set(), {"an invariant"}, set()])
-    monkeypatch.setattr(ClusterSampler, "_unexplained", lambda *_: next(verdicts))
-
-    assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
-    assert next(verdicts, None) is None
-    assert "simulate --repairs fetch-topic --seed 2 --walks 1" in capsys.readouterr().out

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from bench.random_runs import runs_without
 from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.ordered import RunStep, parse_step
@@ -32,6 +31,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import controlplane
 from malachi_model.reference.vnodes import merged
+from testbed.defects.missing_repairs import runs_without
 
 ALL = frozenset(REPAIRS)
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from bench.agreement import compared
 from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from testbed.agreement import compared
 from tests.support.toy_models import relay
 
 pytestmark = pytest.mark.slow

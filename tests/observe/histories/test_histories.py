@@ -12,8 +12,8 @@ from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
+from testbed.histories.generated_histories import DAMAGES, SHAPES, Cluster, SplitTopic, compared
 from tests.support.client_histories import Line, consume, page, produce, rec, whole
-from tests.support.generated_histories import DAMAGES, SHAPES, Cluster, SplitTopic, compared
 from tests.support.sampling import sample_and_sweep
 from tests.support.schemas import validator
 

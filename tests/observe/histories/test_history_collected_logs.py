@@ -8,6 +8,9 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories.envelopes import split_line
+from testbed.histories.edn_text import edn
+from testbed.histories.written_histories import ENVELOPES, FOREIGN, NAMELESS, collected, many_keys
+from testbed.histories.written_histories import written as generated
 from tests.observe.histories.test_history_formats import (
     ALL,
     SENT,
@@ -17,9 +20,7 @@ from tests.observe.histories.test_history_formats import (
     producer,
     stored,
 )
-from tests.support.foreign_histories import consumer_log, edn, written
-from tests.support.written_histories import ENVELOPES, FOREIGN, NAMELESS, collected, many_keys
-from tests.support.written_histories import written as generated
+from tests.support.foreign_histories import consumer_log, written
 
 LOGS = Path(__file__).parents[2] / "data" / "histories" / "logs"
 READ = polled(1, "[0 0] [1 1] [2 2]")

@@ -9,12 +9,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
+from testbed.histories.edn_text import edn
 from tests.support.foreign_histories import (
     FAULTS,
     Cluster,
     Story,
     consumer_log,
-    edn,
     group_logs,
     native,
     operations,

@@ -15,6 +15,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories import edn
 from malachi_model.checker.observe.histories.anomalies import Effort
 from malachi_model.checker.observe.histories.history_files import Cutoff, HistoryError, HistoryFile
+from testbed.histories.generated_histories import DAMAGES, SHAPES, Cluster, judged
 from tests.observe.histories.test_histories import sent
 from tests.observe.histories.test_history_formats import (
     ALL,
@@ -28,7 +29,6 @@ from tests.observe.histories.test_history_formats import (
 from tests.support import foreign_histories as foreign
 from tests.support.client_histories import consume, page, produce, whole
 from tests.support.foreign_histories import consumer_log, written
-from tests.support.generated_histories import DAMAGES, SHAPES, Cluster, judged
 from tests.support.sampling import sample_and_sweep
 from tests.support.schemas import validator
 

@@ -5,6 +5,7 @@ import pytest
 from malachi_model.checker.observe.logs import delivery, segments
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
+from testbed.histories.cluster_logs import judged, run_of
 from tests.observe.logs.test_judge_logs import (
     OPENED,
     S0,
@@ -16,7 +17,6 @@ from tests.observe.logs.test_judge_logs import (
     fence,
     log,
 )
-from tests.support.cluster_logs import judged, run_of
 
 ROOT, CHILD = S0[0], ["t", 1]
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))

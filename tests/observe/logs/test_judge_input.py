@@ -22,9 +22,9 @@ from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_ev
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
+from testbed.histories.cluster_logs import judged, numbered, run_of, stored, thinned
 from tests.observe.logs.test_judge_logs import OPENED, SEALED, append
 from tests.support.client_histories import consume, page, produce, rec, whole
-from tests.support.cluster_logs import judged, numbered, run_of, stored, thinned
 
 
 def text_of(lines):

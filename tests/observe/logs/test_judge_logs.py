@@ -19,7 +19,7 @@ from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.run_types import CallRecord
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.frontend import Frontend
-from tests.support.cluster_logs import (
+from testbed.histories.cluster_logs import (
     HIGH,
     departing,
     judged,

@@ -13,6 +13,15 @@ from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines, with_hashes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.hashing import position_of
+from testbed.histories.cluster_logs import (
+    first_alarming_cut,
+    judged,
+    logs_to_cut,
+    outside_the_log,
+    run_of,
+    stored,
+    thinned,
+)
 from tests.observe.logs.test_judge_input import correct, lines_of, text_of
 from tests.observe.logs.test_judge_logs import (
     COPIED,
@@ -27,15 +36,6 @@ from tests.observe.logs.test_judge_logs import (
     entry,
     fence,
     log,
-)
-from tests.support.cluster_logs import (
-    first_alarming_cut,
-    judged,
-    logs_to_cut,
-    outside_the_log,
-    run_of,
-    stored,
-    thinned,
 )
 from tests.support.more_brokers import FAULTY_BROKERS
 

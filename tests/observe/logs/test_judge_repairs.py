@@ -16,7 +16,7 @@ from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from malachi_model.checker.support.exits import Exit
-from tests.support.cluster_logs import judged, thinned
+from testbed.histories.cluster_logs import judged, thinned
 from tests.support.schemas import validator
 
 ALL = tuple(REPAIRS)

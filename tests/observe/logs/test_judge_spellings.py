@@ -17,9 +17,9 @@ from malachi_model.checker.observe.logs.times import parse_time, to_milliseconds
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.support.exits import Exit
+from testbed.histories.cluster_logs import judged, run_of
 from tests.observe.logs.test_judge_input import correct, judge, lines_of, text_of, typed
 from tests.observe.logs.test_judge_logs import OPENED, SEALED, append, fence
-from tests.support.cluster_logs import judged, run_of
 
 __all__ = ["judge"]
 

@@ -12,9 +12,9 @@ from malachi_model.checker.observe.logs.continuity import SETS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
+from testbed.histories.cluster_logs import judged, run_of, stored, thinned
 from tests.observe.logs.test_judge_logs import log
 from tests.observe.logs.test_judge_losses import RANGE
-from tests.support.cluster_logs import judged, run_of, stored, thinned
 
 OPEN = RANGE | {"counter": 5, "sequence": 1, "head": [0, 0, 9, ["b"]], "roll": [0, 0, "b", 7]}
 SEALED = {"segments": [[0, 0, 3, ["b"]]]}

@@ -56,7 +56,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.vocabulary import RangeId, Segment, State
-from tests.support.cluster_logs import judged, run_of
+from testbed.histories.cluster_logs import judged, run_of
 from tests.support.more_brokers import ONE_TOO_FAR
 
 MODEL = (sys.executable, "-m", "malachi_model.checker")

@@ -9,7 +9,7 @@ from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.run_types import StoreStep
 from malachi_model.checker.observe.simulation.schedule import FAULTS
 from malachi_model.checker.support.exits import Exit
-from tests.support.cluster_logs import (
+from testbed.histories.cluster_logs import (
     anomalies_in,
     endless_log,
     has_emptied_a_range,

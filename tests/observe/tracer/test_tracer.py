@@ -20,7 +20,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.logs.log_format import RECOMMENDED
 from malachi_model.checker.observe.tracer import attaching
 from malachi_model.checker.support.exits import Exit
-from tests.support.cluster_logs import judged
+from testbed.histories.cluster_logs import judged
 
 ELIXIR = Path(__file__).parents[2] / "elixir"
 COOKIE = "TheCookieOfTheTests"

@@ -16,9 +16,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from bench.checkouts import COMMAND, Checkout
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import COMMAND, Checkout
 from tests.support.schemas import validator
 
 pytestmark = pytest.mark.slow

@@ -17,7 +17,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.links import ExplorerError, Link, pack
 from malachi_model.checker.tools.explorer.log_excerpts import EVENTS
 from malachi_model.checker.tools.explorer.screens import answer, link_with_file
-from tests.support.cluster_logs import departing, judged, thinned
+from testbed.histories.cluster_logs import departing, judged, thinned
 from tests.tools.explorer.test_explorer import look, picture
 
 HEADER = {"format": "malachi-events/1", "kinds": ["command", "fence"], "skew_ms": 50, "since": 0}

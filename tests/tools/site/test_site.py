@@ -32,8 +32,8 @@ from malachi_model.checker.tools.site.folder import LIST, replace_site
 from malachi_model.checker.tools.site.generator import write_redirects
 from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
+from testbed.releases import DATA
 from tests.support.installs import environment, once, run_there
-from tests.support.releases import DATA
 
 slow = pytest.mark.slow
 

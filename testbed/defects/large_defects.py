@@ -3,13 +3,11 @@
 import tomllib
 from contextlib import contextmanager
 from inspect import getsource
-from pathlib import Path
 
 from malachi_model.checker.prove.durability.proof import functions_of_reference
+from testbed.checkouts import ROOT
 
-DEFECTS = tomllib.loads((Path(__file__).parents[1] / "data/large_defects.toml").read_text("utf-8"))[
-    "defect"
-]
+DEFECTS = tomllib.loads((ROOT / "tests/data/large_defects.toml").read_text("utf-8"))["defect"]
 BY_FUNCTION = {each["function"]: each for each in DEFECTS}
 
 

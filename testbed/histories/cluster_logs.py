@@ -6,7 +6,6 @@ from collections import Counter
 from dataclasses import replace
 from itertools import chain, count
 from math import inf
-from pathlib import Path
 from random import Random
 
 from malachi_model.checker.model.calls.terms import to_json_line
@@ -48,6 +47,7 @@ from malachi_model.spec.commands import (
 )
 from malachi_model.spec.replies import Appended, Ok
 from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
+from testbed.checkouts import ROOT
 
 HIGH = 2**63 - 2**32
 
@@ -69,7 +69,7 @@ def stored(name):
 
     The run behind a seed belongs to one release, so a test that needs one very run keeps it here.
     """
-    path = Path(__file__).parents[1] / "data" / "runs" / f"{name}.json.xz"
+    path = ROOT / "tests/data/runs" / f"{name}.json.xz"
     return json.loads(lzma.decompress(path.read_bytes()))
 
 

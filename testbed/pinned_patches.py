@@ -26,11 +26,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
-from bench.checkouts import ROOT, Checkout
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions import recorded_rules
+from testbed.checkouts import ROOT, Checkout
 
 BASES = ROOT / "tests/data/patch_bases"
+DESIGN_CHANGES = ROOT / "tests/data/design_changes"
+LOSSY_EDITS = ROOT / "tests/data/lossy_edits"
 REVISION_AT = {"b518dc47": 2, "13602e7d": 3}
 TERMS = "checker/model/network/invariants/terms.py"
 Rules = Mapping[str, str]

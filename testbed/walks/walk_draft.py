@@ -6,7 +6,6 @@ from math import sqrt
 from random import Random
 from typing import NamedTuple, Self
 
-from bench.conditions import Visit
 from malachi_model.checker.conform.random_values import Walker
 from malachi_model.checker.conform.reported_state import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
@@ -19,6 +18,7 @@ from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.rules import Profile
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import RangeId
+from testbed.walks.conditions import Visit
 
 NEW_OUTCOME = 20
 """What an outcome that was never seen is worth, beside its pairs."""

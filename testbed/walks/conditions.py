@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
-from bench.circumstances import circumstances, distance, size_class
 from malachi_model import reference
 from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.checker.tools.mutants.patches import install_mutant
 from malachi_model.checker.versions.probes import insert_observers, observed_by
+from testbed.walks.circumstances import circumstances, distance, size_class
 
 Value = TypeVar("Value")
 OF_FRONTEND = (

@@ -14,7 +14,6 @@ from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any
 
-from bench.mutant_watch import function_of, mutated_code
 from malachi_model.checker.conform.roles.programs import Programs, role_of
 from malachi_model.checker.conform.roles.trials import Play
 from malachi_model.checker.model.network.simulator.nodes import (
@@ -33,6 +32,7 @@ from malachi_model.reference.target.events import Start
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.store import BLANK, Store
 from malachi_model.reference.target.values import Address
+from testbed.mutants.mutant_watch import function_of, mutated_code
 
 ROLES = ("store", "vnode", "coordinator", "frontend")
 FOLDER = Path(target.__file__).parent

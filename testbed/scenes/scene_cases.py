@@ -8,7 +8,6 @@ import random
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from bench.scenes import Scene
 from malachi_model.checker.prove.integers import Atom, value_of
 from malachi_model.checker.prove.paths import (
     CodePath,
@@ -21,6 +20,7 @@ from malachi_model.checker.prove.paths import (
 )
 from malachi_model.checker.prove.solving import Clause, Solver, Values
 from malachi_model.checker.prove.stand_ins import symbolic_lengths, with_concrete_integers
+from testbed.scenes.scenes import Scene
 
 Shape = frozenset[tuple[str, int]]
 """The picks of a scene."""

@@ -7,10 +7,10 @@ from itertools import combinations, count, groupby, product
 from random import Random
 
 from malachi_model.checker.support.exits import Exit
-from tests.support import history_oracle, offset_oracle
-from tests.support.foreign_histories import edn
-from tests.support.generated_histories import cluster_of
-from tests.support.offset_oracle import FOR_EVER, Poll, Run, Send
+from testbed.histories import history_oracle, offset_oracle
+from testbed.histories.edn_text import edn
+from testbed.histories.generated_histories import cluster_of
+from testbed.histories.offset_oracle import FOR_EVER, Poll, Run, Send
 
 FOREIGN = (
     "SLF4J: no provider",

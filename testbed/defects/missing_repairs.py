@@ -1,0 +1,22 @@
+"""Random runs of the repaired protocol with one repair left out."""
+
+from collections.abc import Iterator
+from itertools import count
+
+from malachi_model.checker.model.calls.repairs import REPAIRS, rules_with
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.search.report import collector_paused
+
+
+def runs_without(repair: str, first: int) -> Iterator[tuple[int, frozenset[str]]]:
+    """Yield each seed from `first` on, with the promises that its run breaks without a repair."""
+    rules = rules_with(frozenset(REPAIRS) - {repair})
+    for seed in count(first):
+        dice = Dice(seed)
+        player = Player(draw_cluster(dice), rules, OF_REPAIRS)
+        with collector_paused():
+            Drawer(dice, player).play()
+        yield seed, player.broken

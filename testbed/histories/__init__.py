@@ -1,0 +1,1 @@
+"""Generated client histories and event logs, and oracles that say what they show."""

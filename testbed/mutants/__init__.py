@@ -1,0 +1,1 @@
+"""Plays mutants of the rules, and finds the runs that kill them."""

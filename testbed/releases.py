@@ -1,0 +1,22 @@
+"""The releases whose output is stored in `tests/data/released`, and how to read it."""
+
+import gzip
+import json
+import tarfile
+
+from testbed.checkouts import ROOT
+
+DATA = ROOT / "tests/data/released"
+RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f", "b518dc47")
+
+
+def released(release, name):
+    """Return one file of a release."""
+    return json.loads(gzip.decompress((DATA / release / f"{name}.json.gz").read_bytes()))
+
+
+def unpack(archive, folder):
+    """Unpack the files that a release wrote."""
+    with tarfile.open(archive) as opened:
+        opened.extraction_filter = getattr(tarfile, "data_filter", None)  # from Python 3.11.4 on
+        opened.extractall(folder)  # noqa: S202 - our own archives

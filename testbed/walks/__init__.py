@@ -1,0 +1,1 @@
+"""Records what the walks of `conform run` cover of a frontend's code."""

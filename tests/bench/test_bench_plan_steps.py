@@ -1,0 +1,11 @@
+from bench import plan_steps
+from malachi_model.checker.model.sampling.campaign import ClusterSampler
+
+
+def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
+    verdicts = iter([set(), {"an invariant"}, set()])
+    monkeypatch.setattr(ClusterSampler, "_unexplained", lambda *_: next(verdicts))
+
+    assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
+    assert next(verdicts, None) is None
+    assert "simulate --repairs fetch-topic --seed 2 --walks 1" in capsys.readouterr().out
