@@ -5,68 +5,98 @@ counts as covered by a request.
 """
 
 from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import cache
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.open_search import OpenSpace
-from malachi_model.checker.model.cluster.stepping import Stepper
+from malachi_model.checker.model.cluster.space import Option
+from malachi_model.checker.model.cluster.state import Callers, Disks, Task
+from malachi_model.checker.model.cluster.stepping import Node, Stepper
 from malachi_model.checker.model.scopes.naming import rules_of, settings_named
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.invariant import NO_COPY, BrokerCopy, Lifetime
 from malachi_model.checker.prove.durability.scenes import precondition_of
 from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
-from malachi_model.reference.vnodes import merged
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec.commands import DeleteSegment, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended
-from malachi_model.spec.vocabulary import Dispatch, Roll
-
-NEVER = Lifetime(False, 0, (1, 2, 3), False, 0, 0, 0, False, False, False, (1, 2, 3), 0, Map())
-"""In a history, `copy_at` says for each broker how many records it has taken."""
+from malachi_model.spec.vocabulary import Dispatch, Roll, SegmentId
 
 
-def is_in_scope(task):
+class History(NamedTuple):
+    """What has happened to a segment. `with_copies` fills in the copies of its lifetime."""
+
+    lifetime: Lifetime
+    taken: Map[int, int]
+    """For each broker, how many records it has taken."""
+
+
+Past = Map[SegmentId, History]
+Part = Callable[..., object]
+Judged = tuple[Part, object]
+"""A part of the invariant, and its value."""
+Claim = tuple[Any, ...]
+"""A part of the invariant, the id of a segment, and the part's other arguments."""
+NEVER = History(
+    Lifetime(
+        False, 0, (1, 2, 3), False, 0, 0, 0, False, False, False, (1, 2, 3), 0, lambda _: NO_COPY
+    ),
+    Map(),
+)
+
+
+def is_in_scope(option: Option | None) -> bool:
     """Whether the proof has an act: none that moves a replica by hand or changes a topic."""
+    assert option is not None, "only the audit has none"
+    task = option.work.task
     if task.name in ACTS and ACTS[task.name].kind == "topic":
         return False
     return task.name not in {"move_segment", "hear_of_brokers"}
 
 
-def after_a_step(past, control, disks):
+def after_a_step(past: Past, control: View, disks: Disks) -> Past:
     """Return the histories after a step, without their copies."""
     listed = merged(control).segments
     for segment_id in {*past, *listed}:
-        it = past.get(segment_id)
+        it, taken = past.get(segment_id, NEVER)
         if segment_id not in listed:
-            past = past.set(segment_id, replace(it, is_listed=False, is_expired=True))
+            past = past.set(
+                segment_id, History(replace(it, is_listed=False, is_expired=True), taken)
+            )
             continue
         start, edge, replicas, moves, size, sealed_at = entry_of(listed[segment_id])
-        if it is None:
-            it = replace(NEVER, is_opened=True, first_replicas=replicas, start=start)
+        if segment_id not in past:
+            it = replace(it, is_opened=True, first_replicas=replicas, start=start)
         logs = disks.get(segment_id, {}).items()
-        taken = {broker_number(b): len(log.records) for b, log in logs if not log.fenced}
-        it = replace(it, copy_at=it.copy_at.update(taken), is_expired=start != it.start)
+        taken = taken.update(
+            {broker_number(b): len(log.records) for b, log in logs if not log.fenced}
+        )
+        it = replace(it, is_expired=start != it.start)
         if edge is not None and not it.is_sealed:
             it = replace(it, is_sealed=True, is_covered=True, edge=edge)
             it = replace(it, size=size, sealed_at=sealed_at)
-        past = past.set(segment_id, replace(it, is_listed=True, replicas=replicas, moves=moves))
+        it = replace(it, is_listed=True, replicas=replicas, moves=moves)
+        past = past.set(segment_id, History(it, taken))
     return past
 
 
-def with_copies(past, disks, segment_id):
-    it = past.get(segment_id, NEVER)
+def with_copies(past: Past, disks: Disks, segment_id: SegmentId) -> Lifetime:
+    """Return the history of a segment, with its copies as they are on the disks."""
+    it, taken = past.get(segment_id, NEVER)
     copies = {
         broker_number(broker): BrokerCopy(True, log.start, log.end, log.fenced, *ends, 0)
         for broker, log in disks.get(segment_id, {}).items()
         for ends in [((log.latch or log).end, getattr(log, "move", 0))]
     }
-    return replace(
-        it, copy_at=lambda b: copies.get(b, NO_COPY)._replace(taken=it.copy_at.get(b, 0))
-    )
+    return replace(it, copy_at=lambda b: copies.get(b, NO_COPY)._replace(taken=taken.get(b, 0)))
 
 
-def of_cluster(past, control, disks):
+def of_cluster(past: Past, control: View, disks: Disks) -> Iterator[Judged]:
     """Yield each part of the invariant that is about the log and the copies, with its value."""
     known = {each: with_copies(past, disks, each) for each in {*past, *disks}}
     for segment_id, it in known.items():
@@ -84,21 +114,25 @@ def of_cluster(past, control, disks):
         yield applied(part, known[segment_id], entry_of(segment))
 
 
-def applied(part, *given):
+def applied(part: Part, *given: object) -> Judged:
+    """Return a part of the invariant with its value."""
     return part, part(*given)
 
 
-def of_view(view):
+def of_view(view: View) -> Iterator[Claim]:
+    """Yield the conditions of what a view lists."""
     for segment_id, segment in merged(view).segments.items():
         yield invariant.a_view_lists_what_the_log_has_listed, segment_id, entry_of(segment)
 
 
-def of_roll(roll):
+def of_roll(roll: Roll) -> Iterator[Claim]:
+    """Yield the conditions of a roll that a frontend owes."""
     given = roll.start_offset, broker_number(roll.primary)
     yield invariant.a_roll_names_the_primary, roll.segment_id, *given
 
 
-def of_frontend(front):
+def of_frontend(front: Frontend) -> Iterator[Claim]:
+    """Yield the conditions of a frontend's view, heads and rolls."""
     yield from of_view(front.view)
     for head in front.heads.values():
         given = head.start_offset, broker_numbers(head.replica_set)
@@ -107,12 +141,13 @@ def of_frontend(front):
         yield from of_roll(roll)
 
 
-def of_callers(callers):
-    for refresh in (each for own in callers.refreshes.values() for each in own if each.read):
-        yield from of_view(refresh.read.view)
+def of_callers(callers: Callers) -> Iterator[Claim]:
+    """Yield the conditions of the views that refreshes have read."""
+    for read in (each.read for own in callers.refreshes.values() for each in own if each.read):
+        yield from of_view(read.view)
 
 
-def of_order(name, given):
+def of_order(name: str, given: tuple[Any, ...]) -> Iterator[Claim]:
     """Yield the conditions of a message between brokers, or of an order to one."""
     match name, given:
         case "batch_reaches_follower", (_, sent, before, _):
@@ -138,9 +173,12 @@ def of_order(name, given):
             )
         case "removal_arrives", (segment_id, _):
             yield invariant.only_expired_records_are_removed, segment_id
+        case _:
+            pass
 
 
-def of_message(task):
+def of_message(task: Task) -> Iterator[Claim]:
+    """Yield the conditions of a message that is under way."""
     answered = invariant.a_fence_answers_the_end_of_a_closed_copy
     yield from of_order(task.name, task.given)
     for place, each in enumerate(task.given):
@@ -160,37 +198,41 @@ def of_message(task):
                 (answered, each.segment_id, broker_number(each.primary), e) for e in rest[:1]
             )
         elif isinstance(each, SealSegment | SetSegmentReplicas | DeleteSegment):
-            part, *given = precondition_of(each)
-            yield part, each.segment_id, *given
+            part, *arguments = precondition_of(each)
+            yield part, each.segment_id, *arguments
     if task.name in {"next_copy", "decide_failover"}:
         for segment_id, answer in task.given[-1]:
             yield answered, segment_id, broker_number(answer.broker), answer.end_offset
 
 
-def judge_search(name, **settings):
+def judge_search(name: str, **settings: Any) -> tuple[int, Counter[str], set[str]]:  # noqa: ANN401 - fields of `Script`
     """Return the number of states, how often each part was judged, and the parts that broke."""
     world = settings_named(name)
+    assert world is not None
+    assert world.script is not None
     script = replace(world.script, **settings)
     space = OpenSpace(script, world.faults, Stepper(script.setup, rules_of(name)))
-    judged, broken, step = Counter(), set(), cache(after_a_step)
+    judged, broken, step = Counter[str](), set[str](), cache(after_a_step)
 
-    def note(claims):
+    def note(claims: Iterable[Judged]) -> None:
         for part, holds in claims:
             assert isinstance(holds, bool)
             judged[part.__name__] += 1
             broken.update([] if holds else [part.__name__])
 
     @cache
-    def judge_cluster(past, control, disks):
+    def judge_cluster(past: Past, control: View, disks: Disks) -> None:
         note(of_cluster(past, control, disks))
 
     @cache
-    def judge_part(past, disks, claims_of, value):
+    def judge_part(
+        past: Past, disks: Disks, claims_of: Callable[[Any], Iterator[Claim]], value: object
+    ) -> None:
         claims = claims_of(value)
         note(applied(part, with_copies(past, disks, it), *given) for part, it, *given in claims)
 
     @cache
-    def judge_node(past, node):
+    def judge_node(past: Past, node: Node) -> tuple[Past, Disks]:
         *fronts, control, disks, _, callers = space.stepper.decode_state(node)
         past = step(past, control, disks)
         judge_cluster(past, control, disks)
@@ -199,7 +241,7 @@ def judge_search(name, **settings):
         judge_part(past, disks, of_callers, callers)
         return past, disks
 
-    seen, left = set(), deque([(space.first, Map())])
+    seen, left = set(), deque([(space.first, Past())])
     while left:
         state, past = left.popleft()
         past, disks = judge_node(past, state[1])
@@ -208,5 +250,5 @@ def judge_search(name, **settings):
             for task in state[0].parts[0]:
                 judge_part(past, disks, of_message, task)
             moves = super(OpenSpace, space).moves(state)  # without the audit, which is no move
-            left += ((move[1], past) for move in moves if is_in_scope(move[3].work.task))
+            left += ((to, past) for _, to, _, option, _ in moves if is_in_scope(option))
     return len({state for state, _ in seen}), judged, broken

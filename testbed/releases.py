@@ -3,6 +3,8 @@
 import gzip
 import json
 import tarfile
+from pathlib import Path
+from typing import Any
 
 from testbed.checkouts import ROOT
 
@@ -10,12 +12,12 @@ DATA = ROOT / "tests/data/released"
 RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f", "b518dc47")
 
 
-def released(release, name):
+def released(release: str, name: str) -> Any:  # noqa: ANN401 - JSON
     """Return one file of a release."""
     return json.loads(gzip.decompress((DATA / release / f"{name}.json.gz").read_bytes()))
 
 
-def unpack(archive, folder):
+def unpack(archive: Path, folder: Path) -> None:
     """Unpack the files that a release wrote."""
     with tarfile.open(archive) as opened:
         opened.extraction_filter = getattr(tarfile, "data_filter", None)  # from Python 3.11.4 on

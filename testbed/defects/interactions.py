@@ -175,7 +175,7 @@ def cursor_above_the_last_sealed_edge_is_pulled_back(
 
 
 GROUPED, SHARED = "open-grouped:acts=2", "open-shared:acts=2"
-HARMFUL = [
+HARMFUL: list[tuple[Callable[..., object], str, str]] = [
     (restart_discards_positions_below_the_earliest_segment, "reopen", GROUPED),
     (size_limit_is_shared_by_ranges_with_the_same_number, "retention_expired", SHARED),
     (repairs_of_retired_ranges_are_dropped_as_obsolete, "apply_heal_reply", "open-retired"),

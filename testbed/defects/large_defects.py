@@ -1,8 +1,10 @@
 """Defects that show only with large numbers, as edits of the reference's source."""
 
 import tomllib
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from inspect import getsource
+from types import CodeType
 
 from malachi_model.checker.prove.durability.proof import functions_of_reference
 from testbed.checkouts import ROOT
@@ -11,7 +13,7 @@ DEFECTS = tomllib.loads((ROOT / "tests/data/large_defects.toml").read_text("utf-
 BY_FUNCTION = {each["function"]: each for each in DEFECTS}
 
 
-def edited_code(defect, large=10**9):
+def edited_code(defect: Mapping[str, str], large: int = 10**9) -> CodeType:
     """Return the code of a defect's function after its edit."""
     function = functions_of_reference()[defect["function"]]
     source = getsource(function)
@@ -19,11 +21,12 @@ def edited_code(defect, large=10**9):
     source = source.replace(defect["old"], defect["new"].replace("LARGE", str(large)))
     made = dict(function.__globals__)
     exec(source, made)  # noqa: S102 - the reference's own source
-    return made[function.__name__].__code__
+    code: CodeType = made[function.__name__].__code__
+    return code
 
 
 @contextmanager
-def seeded(defect, large=10**9):
+def seeded(defect: Mapping[str, str], large: int = 10**9) -> Iterator[None]:
     """Let the reference have a defect, until the block ends."""
     function = functions_of_reference()[defect["function"]]
     code, function.__code__ = function.__code__, edited_code(defect, large)

@@ -4,9 +4,11 @@ They were written in sight of the proof. `{when}` is the condition under which a
 """
 
 import linecache
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from importlib import import_module
 from inspect import getsource, isclass, isfunction
+from types import FunctionType
 from typing import NamedTuple
 from unittest.mock import patch
 
@@ -198,7 +200,7 @@ EDITS = {
 }
 
 
-def _functions(namespace):
+def _functions(namespace: Mapping[str, object]) -> dict[str, FunctionType]:
     """The functions and methods that a module defines, by name."""
     found = dict(namespace)
     for name, kind in namespace.items():
@@ -212,11 +214,12 @@ def _functions(namespace):
 
 
 @contextmanager
-def edited(module_name, old, new):
+def edited(module_name: str, old: str, new: str) -> Iterator[None]:
     """Within the block, a module of the roles has its edited source, and its functions run that."""
     module = import_module(f"malachi_model.reference.target.{module_name}")
     source, namespace = getsource(module), dict(vars(module))
     assert source.count(old) == 1, f"{module_name} has {old!r} {source.count(old)} times"
+    assert module.__file__ is not None
     text = source.replace(old, new)
     exec(compile(text, module.__file__, "exec"), namespace)  # noqa: S102 - the reference's source
     functions = _functions(vars(module))
@@ -233,7 +236,7 @@ def edited(module_name, old, new):
             functions[name].__code__ = code
 
 
-def seeded(name, *, is_large):
+def seeded(name: str, *, is_large: bool) -> AbstractContextManager[None]:
     """Within the block, a role has one of `EDITS`: always, or only with a large number."""
     edit = EDITS[name]
     return edited(edit.module, edit.old, edit.new.format(when=edit.large if is_large else "True"))

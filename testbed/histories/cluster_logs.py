@@ -3,15 +3,20 @@
 import json
 import lzma
 from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, count
 from math import inf
 from random import Random
+from typing import Any
 
+from malachi_model.checker.conform.faulty import FaultyBroker
+from malachi_model.checker.model.calls.environment import ReplicateEffect
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.observe.histories import native
+from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_format import KINDS
@@ -22,10 +27,16 @@ from malachi_model.checker.observe.logs.segment_facts import (
     permanent_losses,
     provisional_losses,
 )
+from malachi_model.checker.observe.logs.segments import Segments
 from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.event_log import Unlogged, event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS, LocalMember
-from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneEntry, StoreStep
+from malachi_model.checker.observe.simulation.run_types import (
+    CallRecord,
+    PlaneEntry,
+    SeedRun,
+    StoreStep,
+)
 from malachi_model.checker.observe.simulation.schedule import (
     SeedSettings,
     Shape,
@@ -39,6 +50,7 @@ from malachi_model.checker.observe.simulation.seeded_run import (
     play,
 )
 from malachi_model.reference import store
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
     DeleteSegment,
     RegisterSegment,
@@ -46,25 +58,36 @@ from malachi_model.spec.commands import (
     SetSegmentReplicas,
 )
 from malachi_model.spec.replies import Appended, Ok
-from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Count,
+    Millis,
+    Offset,
+    RangeId,
+    Record,
+    SegmentId,
+    TopicName,
+)
 from testbed.checkouts import ROOT
+from testbed.histories.history_oracle import Line
 
 HIGH = 2**63 - 2**32
 
 
-def run_of(seed, faulty=None, **shape):
+def run_of(seed: int, faulty: FaultyBroker | None = None, **shape: Any) -> SeedRun:  # noqa: ANN401 - fields of `Shape`
     """A run whose first frontend may be a defective broker."""
     schedule = schedule_of(str(seed), Shape(**shape))
     return play(schedule, [LocalMember(faulty), *[LocalMember()] * (schedule.shape.frontends - 1)])
 
 
-def departing(faulty, **shape):
+def departing(faulty: FaultyBroker, **shape: object) -> SeedRun:
     """Return the first run with a whole log in which a defective broker has a mismatch."""
     runs = (run_of(seed, faulty, **shape) for seed in range(100))
     return next(each for each in runs if each.departure and each.steps_until_move is None)
 
 
-def stored(name):
+def stored(name: str) -> object:
     """Return the logs, or the log and the history, of a run that release 9734c5a played.
 
     The run behind a seed belongs to one release, so a test that needs one very run keeps it here.
@@ -73,23 +96,29 @@ def stored(name):
     return json.loads(lzma.decompress(path.read_bytes()))
 
 
-def judged(lines):
+def judged(lines: Iterable[Line]) -> LogReport:
     """The report on a log, whose lines are objects."""
     report = LogReport()
     judge_events(events_from_lines(map(to_json_line, lines), report), EventLogJudge(report))
     return report
 
 
-def numbered(events):
+def numbered(events: Iterable[Line]) -> Iterator[Line]:
     """Events with the numbers that they have if no others are logged."""
-    numbers = Counter()
+    numbers = Counter[object]()
     for event in events:
         life = event["node"], event.get("incarnation")
         numbers[life] += 1
         yield event | {"n": numbers[life]}
 
 
-def thinned(lines, kinds, *, has_stamps=True, has_counts=True):
+def thinned(
+    lines: Sequence[Line],
+    kinds: Collection[str],
+    *,
+    has_stamps: bool = True,
+    has_counts: bool = True,
+) -> list[Line]:
     """A whole log with only some kinds, and perhaps without stamps or counts of the others."""
     names = {name for kind in kinds for name in KINDS[kind]}
     events, unlogged = [], Unlogged(kinds if has_counts else KINDS)
@@ -98,7 +127,7 @@ def thinned(lines, kinds, *, has_stamps=True, has_counts=True):
         if each.get("event") in names:
             events.append(each | unlogged.field(life) if "before" in each else each)
         else:
-            unlogged.count(life, each.get("event"))
+            unlogged.count(life, each.get("event", ""))
     events = list(numbered(events))
     for each in () if has_stamps else events:
         each.pop("before", None)
@@ -106,15 +135,18 @@ def thinned(lines, kinds, *, has_stamps=True, has_counts=True):
     return [lines[0] | {"kinds": list(kinds)}, *events, {"footer": {"events": len(events)}}]
 
 
-def outside_the_log(run):
+def outside_the_log(run: SeedRun) -> tuple[set[bytes], set[bytes]]:
     """The values that are not where a frontend heard them to be, and those that are nowhere.
 
     A client history misses such a loss where a skip for expired records happens to cover it. This
     follows values through the simulated stores, and shares nothing with the judge.
     """
-    told, listed, copies, kept = list(run.acknowledged), {}, {}, set()
+    told = list(run.acknowledged)
+    listed: dict[SegmentId, list[Any]] = {}  # the start, the sealed edge and the primary
+    copies: dict[tuple[SegmentId, str], store.Log | None] = {}
+    kept: set[tuple[SegmentId, int | None, bytes]] = set()
 
-    def close(one):
+    def close(one: SegmentId) -> None:
         start, edge, primary = listed.pop(one)
         log = copies.get((one, primary))
         kept.update(
@@ -126,8 +158,11 @@ def outside_the_log(run):
     for step in run.steps:
         match step:
             case CallRecord(op="produce"):
-                taken = [each[:2] for each in step.effects if isinstance(each.answer, Appended)]
-                told += [(batch.segment, got.last, batch.records) for batch, got in taken]
+                told += [
+                    (batch.segment, got.last, batch.records)
+                    for batch, got, *_ in step.effects
+                    if isinstance(batch, ReplicateEffect) and isinstance(got, Appended)
+                ]
             case StoreStep():
                 copies[step.segment_id, step.broker] = step.log
             case PlaneEntry(command=RegisterSegment(_, one, replicas, start), reply=Ok()):
@@ -138,6 +173,8 @@ def outside_the_log(run):
                 listed[one][2] = primary
             case PlaneEntry(command=DeleteSegment(one), reply=Ok()):
                 close(one)
+            case _:
+                pass
     for one in list(listed):
         close(one)
     misplaced = {
@@ -149,12 +186,12 @@ def outside_the_log(run):
     return misplaced, misplaced - {value for *_, value in kept}
 
 
-def anomalies_in(run):
+def anomalies_in(run: SeedRun) -> list[Anomaly]:
     """Return what `conform history` finds in the client history of a run."""
     return judge_history(native.parse_events(enumerate(client_history_lines(run), 1))).anomalies
 
 
-def has_emptied_a_range(run):
+def has_emptied_a_range(run: SeedRun) -> bool:
     """Return whether retention has removed the last segment that some range listed."""
     listed = set()
     for step in run.steps:
@@ -165,10 +202,12 @@ def has_emptied_a_range(run):
                 listed.remove(one)
                 if all(each.range_id != one.range_id for each in listed):
                     return True
+            case _:
+                pass
     return False
 
 
-def run_with_holes(seed):
+def run_with_holes(seed: int) -> tuple[SeedRun, list[Line]]:
     """A correct run and its log: clocks are off, and kinds, stamps or lines are missing."""
     random = Random(seed)
     run = run_of(
@@ -196,7 +235,7 @@ def run_with_holes(seed):
     return run, [header, *events, *([footer] if len(events) == whole else [])]
 
 
-def logs_to_cut(seed):
+def logs_to_cut(seed: int) -> tuple[SeedRun, list[list[Line]]]:
     """A correct run and five of its logs.
 
     One has holes, and two lack stamps. Two are joined files: one for each node, and one for all
@@ -222,7 +261,7 @@ def logs_to_cut(seed):
     return run, logs
 
 
-def first_alarming_cut(lines):
+def first_alarming_cut(lines: Sequence[Line]) -> int:
     """After how many lines a cut first makes the judge find harm or an impossible event, or 0.
 
     To judge each prefix anew would take hundreds of times as long. So one judge reads the log, and
@@ -239,7 +278,7 @@ def first_alarming_cut(lines):
     return 0
 
 
-def has_verdict(segments, margin):
+def has_verdict(segments: Segments, margin: float) -> bool:
     """Whether the end of the log would turn something that waits into an alarm."""
     known, claims = segments._facts, segments._claims  # noqa: SLF001
     for one, facts in known.items():
@@ -250,25 +289,29 @@ def has_verdict(segments, margin):
     return any(not (segments._is_confirmed(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001
 
 
-def endless_log(segments):
+def endless_log(segments: int) -> Iterator[Line]:
     """The log of one cluster that never ends. Retention keeps so many segments, near 2^63."""
     shape = Shape(faults=("delay", "lose", "restart"))
     schedule = replace(schedule_of("1", shape), settings=SeedSettings(1, 3, 40, False, 0.04))
-    cluster, root = DetailedSimulation(schedule, [LocalMember()] * 3), RangeId("t", 0)
+    cluster, root = (
+        DetailedSimulation(schedule, [LocalMember()] * 3),
+        RangeId(TopicName("t"), vocabulary.Sequence(0)),
+    )
     create_topics(cluster)
     for number in range(segments):
-        one, start = SegmentId(root, number), HIGH + number
+        one, start = SegmentId(root, vocabulary.Sequence(number)), Offset(HIGH + number)
         cluster.apply(RegisterSegment(root, one, BROKERS[:1], start))
         log = store.append(store.Log(start), (Record(None, b"old"),))[0]
-        cluster.set_copy("copy", one, "b1", store.fence(log)[0])
-        cluster.apply(SealSegment(one, 1, 42, 0))
+        cluster.set_copy("copy", one, Broker("b1"), store.fence(log)[0])
+        cluster.apply(SealSegment(one, Count(1), ByteSize(42), Millis(0)))
     open_frontends(cluster)
-    cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow
+    # The observer's notes would only grow.
+    cluster.judge = lambda *_, **__: cluster.facts.clear()  # type: ignore[method-assign]
     yield next(event_log_lines(cluster.run))
     yield from numbered(each for seed in count() for each in go_on(cluster, seed, segments))
 
 
-def go_on(cluster, seed, segments):
+def go_on(cluster: DetailedSimulation, seed: int, segments: int) -> list[Line]:
     """The events of some more actions, of which the cluster then keeps nothing."""
     run = cluster.run
     for action in draw_actions(Dice(seed), run.schedule.shape, 40, cluster.time):

@@ -1,13 +1,17 @@
 """Random histories of a small cluster, whose logs are damaged or not while clients go on."""
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
 from random import Random
+from typing import Any
 
+from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
 from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from testbed.histories import history_oracle
+from testbed.histories.history_oracle import Line
 
 DAMAGES = (
     "none",
@@ -33,32 +37,40 @@ SHAPES = (
 )
 BEGINNINGS = ("start", 0, "0", [0], [0, 0])
 NODES = ("n1", "n2")
+Record = dict[str, Any]
+"""A record as a history has it, with `key` and `value`."""
+Cursor = tuple[int, ...]
 
 
 class Cluster:
     """Two nodes with one or two partitions, their clients, and what those write down."""
 
-    def __init__(self, seed, damage="none", shape="plain"):
+    def __init__(self, seed: int, damage: str = "none", shape: str = "plain") -> None:
         self.random = random = Random(seed)
         self.damage, self.shape = damage, shape
         self.expires = shape == "duplicates with expiry"
         self.header = {"format": FORMAT}
-        self.lines = []
-        self.finals = []
+        self.lines: list[Line] = []
+        self.finals: list[list[Line]] = []
         """The lines of each final reader."""
         self.streams = ["0", "1"] if random.random() < 0.3 and not self.expires else ["0"]
         self.keys = ("a",) if self.expires else ("a", "b", None)
-        self.logs = {(node, stream): [] for node in NODES for stream in self.streams}
+        self.logs: dict[tuple[str, str], list[Record]] = {
+            (node, stream): [] for node in NODES for stream in self.streams
+        }
         self.expired = 0
         self.is_sound = damage == "none"
-        self.open, self.late, self.acknowledged, self.delivered = {}, [], [], []
+        self.open: dict[int, list[Record]] = {}
+        self.late: list[list[Record]] = []
+        self.acknowledged: list[Record] = []
+        self.delivered: list[Record] = []
         self.cursors = {stream: [("c0", 0)] for stream in self.streams}
         """Each cursor that was answered, and to whom."""
-        self.read_whole = []
+        self.read_whole: list[str] = []
         """The nodes through which a final reader read every partition from beginning to end."""
-        self.offsets = {}
+        self.offsets: dict[int, list[int]] = {}
         """For each acknowledged produce, the offsets of its records."""
-        self.old = []
+        self.old: list[tuple[Record, int]] = []
         """The records of an earlier run, with their offsets."""
         self.numbers, self.sent = count(1), 0
         if shape == "a topic used before":
@@ -66,7 +78,7 @@ class Cluster:
             records = [self.record(f"old{n}") for n in range(random.randint(1, 3))]
             self.old = list(zip(records, self.store(records), strict=True))
 
-    def history(self):
+    def history(self) -> list[Line]:
         """Some steps; then the damage; perhaps more steps; then mostly readings to the end."""
         random = self.random
         steps = [self.begin, self.begin, self.finish, self.finish, self.land, self.read, self.read]
@@ -91,22 +103,22 @@ class Cluster:
         self.lines = before
         return self.written(self.finals)
 
-    def written(self, finals):
+    def written(self, finals: Iterable[list[Line]]) -> list[Line]:
         """The history with its final readers in some order."""
         lines = [*self.lines, *(line for each in finals for line in each)]
         return [self.header, *lines, {"footer": {"events": len(lines)}}]
 
-    def call(self, op, client, **more):
+    def call(self, op: str, client: str, **more: object) -> int:
         """A call begins; its number."""
         number = next(self.numbers)
         self.lines.append({"invoke": number, "client": client, "op": op, "topic": "t", **more})
         return number
 
-    def record(self, value):
+    def record(self, value: str) -> Record:
         """A record with any key."""
         return {"key": self.random.choice(self.keys), "value": value}
 
-    def begin(self):
+    def begin(self) -> None:
         """A produce begins."""
         if self.sent > (3 if self.expires else 5):
             return
@@ -119,7 +131,7 @@ class Cluster:
         self.sent += len(records)
         self.open[self.call("produce", "p", records=records)] = records
 
-    def finish(self):
+    def finish(self) -> None:
         """A produce ends, stored where that is said; a lost one may be stored later."""
         if not self.open:
             return
@@ -134,16 +146,16 @@ class Cluster:
             self.late.append(records)
         self.lines.append({outcome: number})
 
-    def land(self):
+    def land(self) -> None:
         """A produce that got no answer is stored."""
         if self.late:
             self.store(self.late.pop())
 
-    def stream_of(self, record):
+    def stream_of(self, record: Record) -> str:
         """Each key has its partition."""
         return self.streams[-1] if record["key"] == "b" else "0"
 
-    def store(self, records, nodes=NODES):
+    def store(self, records: Iterable[Record], nodes: Sequence[str] = NODES) -> list[int]:
         """Append records; their offsets on the first of the nodes."""
         offsets = []
         for each in records:
@@ -152,11 +164,11 @@ class Cluster:
                 self.logs[node, self.stream_of(each)].append(each)
         return offsets
 
-    def expire(self):
+    def expire(self) -> None:
         """Retention takes the oldest record."""
         self.expired += self.expired < min(map(len, self.logs.values()))
 
-    def read(self):
+    def read(self) -> None:
         """Somebody reads from the beginning, from an own cursor, or from that of another."""
         random = self.random
         stream = random.choice(self.streams)
@@ -166,7 +178,7 @@ class Cluster:
         at = self.page(client, random.choice(NODES), stream, at, random.choice((1, 2, 9)))
         self.cursors[stream].append((client, at))
 
-    def page(self, client, node, stream, at, size, **more):
+    def page(self, client: str, node: str, stream: str, at: int, size: int, **more: object) -> int:
         """A page; the place after it."""
         asked = {"stream": stream, "from": at or self.random.choice(BEGINNINGS), **more}
         number = self.call("consume", client, frontend=node, **asked)
@@ -181,7 +193,7 @@ class Cluster:
         self.delivered += records
         return start + len(records)
 
-    def read_to_the_end(self, client, node):
+    def read_to_the_end(self, client: str, node: str) -> None:
         """Each partition until a page is empty; a few readers give up before that."""
         random, is_whole = self.random, True
         for stream in self.streams:
@@ -200,7 +212,7 @@ class Cluster:
         if is_whole:
             self.read_whole.append(node)
 
-    def acknowledge(self, nodes):
+    def acknowledge(self, nodes: Sequence[str]) -> None:
         """One more record is acknowledged, and stored on some nodes."""
         records = [{"key": "a", "value": f"w{len(self.lines)}"}]
         number = self.call("produce", "p", records=records)
@@ -209,7 +221,7 @@ class Cluster:
             self.lines.append({"ok": number})
             self.acknowledged += records
 
-    def strike(self):
+    def strike(self) -> None:
         """Damage one partition, on both nodes or on one. Records of an earlier run stay."""
         stream = self.random.choice(self.streams)
         old = sum(each["value"].startswith("old") for each in self.logs["n1", stream])
@@ -239,7 +251,7 @@ class Cluster:
             self.logs["n2", stream].clear()
 
     @property
-    def is_lost(self):
+    def is_lost(self) -> bool:
         """Whether a final reader read all of a node that lacks an acknowledged record."""
         return not self.expired and any(
             all(each not in self.logs[node, stream] for stream in self.streams)
@@ -255,14 +267,15 @@ class SplitTopic:
     its beginning, which is where its part of the first range began.
     """
 
-    def __init__(self, seed):
+    def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        self.lines = [{"format": FORMAT, "delivery": "at-least-once"}]
-        self.first, self.children = [], {"a": [], "b": []}
-        self.cursors = [(0, 0, 0)]
+        self.lines: list[Line] = [{"format": FORMAT, "delivery": "at-least-once"}]
+        self.first: list[Record] = []
+        self.children: dict[str, list[Record]] = {"a": [], "b": []}
+        self.cursors: list[Cursor] = [(0, 0, 0)]
         self.is_split = False
 
-    def history(self):
+    def history(self) -> tuple[list[Line], bool]:
         """A history, and whether a record was lost."""
         for _ in range(self.random.randrange(4, 14)):
             self.random.choice((self.produce, self.produce, self.split, self.page, self.page))()
@@ -272,27 +285,27 @@ class SplitTopic:
             cursor, records = self.page(cursor, final=True)
         return [*self.lines, {"footer": {"events": len(self.lines) - 1}}], is_lost
 
-    def call(self, op, **more):
+    def call(self, op: str, **more: object) -> int:
         """A call begins; its number."""
         number = len(self.lines)
         self.lines.append({"invoke": number, "client": "c", "op": op, "topic": "t", **more})
         return number
 
-    def produce(self):
+    def produce(self) -> None:
         """A record is stored in the range of its key."""
         record = {"key": self.random.choice("ab"), "value": f"v{len(self.lines)}"}
         number = self.call("produce", records=[record])
         (self.children[record["key"]] if self.is_split else self.first).append(record)
         self.lines.append({"ok": number})
 
-    def split(self):
+    def split(self) -> None:
         """Each child has what its keys had."""
         if not self.is_split:
             self.is_split = True
             for key, log in self.children.items():
                 log += [each for each in self.first if each["key"] == key]
 
-    def page(self, cursor=None, **more):
+    def page(self, cursor: Cursor | None = None, **more: object) -> tuple[Cursor, list[Record]]:
         """A page of all ranges, in any order: of the first range, or of its children."""
         cursor = cursor or self.random.choice(self.cursors)
         origin = "-".join(map(str, cursor)) if any(cursor) else "start"
@@ -308,7 +321,7 @@ class SplitTopic:
         self.cursors.append(tuple(at))
         return tuple(at), records
 
-    def lose(self):
+    def lose(self) -> bool:
         """Lose one record wherever it is stored; whether there was one."""
         logs = [self.first, *self.children.values()]
         stored = [each for log in (logs[1:] if self.is_split else logs) for each in log]
@@ -337,22 +350,22 @@ class Compared:
     said: str
     mistake: str
     """What the judge got wrong, if anything."""
-    lines: list
+    lines: list[Line]
 
 
-def judged(lines):
+def judged(lines: Iterable[Line]) -> HistoryVerdict:
     """The verdict on the lines of a history."""
     return judge_history(parse_events(enumerate(lines, 1)))
 
 
-def cluster_of(seed):
+def cluster_of(seed: int) -> Cluster:
     """The cluster of a seed, before anything happens."""
     random = Random(f"damage {seed}")
     damage = "none" if random.random() < 0.2 else random.choice(DAMAGES)
     return Cluster(seed, damage, SHAPES[seed % len(SHAPES)])
 
 
-def compared(seed):
+def compared(seed: int) -> Compared:
     """Judge the history of a seed, and look for a mistake."""
     cluster = cluster_of(seed)
     lines = cluster.history()

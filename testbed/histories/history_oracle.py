@@ -6,9 +6,18 @@ beginning or one that somebody was answered. A history with `skipped` has one ke
 """
 
 from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.checker.observe.histories.anomalies import AffectedRecord
 
 FOR_EVER = 10**9
+Line = dict[str, Any]
+Record = tuple[str | None, str]
+"""A key and a value."""
+Reader = tuple[str, str | None]
+"""A client, and the frontend that it asks."""
 
 
 @dataclass(eq=False)
@@ -22,7 +31,7 @@ class Attempt:
     acknowledged: int = FOR_EVER
     is_refused: bool = False
 
-    def may_follow(self, other):
+    def may_follow(self, other: "Attempt") -> bool:
         """Whether it can be stored after another attempt."""
         if self.begun == other.begun:
             return other.index < self.index
@@ -33,41 +42,50 @@ class Attempt:
 class Page:
     """A consume call. `answered` stays 0 without an answer."""
 
-    reader: tuple
+    reader: Reader
     stream: str
     asked: int
     is_final: bool
-    before: list
+    before: list["Page"]
     """The earlier pages of its reading."""
     answered: int = 0
-    records: tuple = ()
+    records: tuple[Record, ...] = ()
     cursor: object = None
     skipped: int = 0
+    has_dropped: bool = False
+    """Whether it had records of an earlier run, which `records` leaves out."""
 
     @property
-    def reading(self):
+    def reading(self) -> list["Page"]:
         """The pages up to this one."""
         return [*self.before, self]
 
     @property
-    def got(self):
+    def got(self) -> list[Record]:
         """The records up to this page."""
         return [each for page in self.reading for each in page.records]
 
 
-def place(cursor):
+Attempts = Sequence[Attempt]
+Pages = Sequence[Page]
+
+
+def place(cursor: object) -> object:
     """A cursor, with 0 for each way to write the beginning."""
     return 0 if cursor in ("start", "0", [0], [0, 0]) else cursor
 
 
-def parsed(lines):
+def parsed(lines: Sequence[Line]) -> tuple[list[Attempt], list[Page]]:
     """The attempts and the consume calls of a history."""
-    attempts, pages, calls = [], [], {}
+    attempts: list[Attempt] = []
+    pages: list[Page] = []
+    calls: dict[object, list[Attempt] | Page] = {}
     for at, line in enumerate(lines, 1):
         if line.get("op") == "produce":
             records = enumerate(line["records"])
-            calls[line["invoke"]] = [Attempt(r["key"], r["value"], n, at) for n, r in records]
-            attempts += calls[line["invoke"]]
+            sent = [Attempt(r["key"], r["value"], n, at) for n, r in records]
+            calls[line["invoke"]] = sent
+            attempts += sent
         elif line.get("op") == "consume":
             reader = line["client"], line.get("frontend")
             before = continued(pages, reader, line["stream"], place(line["from"]))
@@ -89,7 +107,7 @@ def parsed(lines):
     return [each for each in attempts if not each.is_refused], pages
 
 
-def continued(pages, reader, stream, origin):
+def continued(pages: Pages, reader: Reader, stream: str, origin: object) -> list[Page]:
     """The pages that lead to a cursor: the client's own, or else the first that anybody got."""
     found = [
         page for page in pages if page.answered and (page.stream, page.cursor) == (stream, origin)
@@ -103,7 +121,7 @@ def continued(pages, reader, stream, origin):
     return (own[-1] if own else found[0]).reading
 
 
-def drop_earlier(attempts, pages):
+def drop_earlier(attempts: Attempts, pages: Pages) -> None:
     """Leave out what nobody sent, and what comes before all records of its key that were sent."""
     sent = {(each.key, each.value) for each in attempts}
     tried = {each.value for each in attempts}
@@ -113,22 +131,23 @@ def drop_earlier(attempts, pages):
         for key, value in page.records:
             if value in tried or any(each in sent and each[0] == key for each in kept):
                 kept.append((key, value))
-        page.is_empty, page.records = not page.records, tuple(kept[start:])
+        page.has_dropped = len(kept) - start < len(page.records)
+        page.records = tuple(kept[start:])
 
 
-def ends_of(pages):
+def ends_of(pages: Pages) -> list[Page]:
     """The empty final pages whose reader got no other page after them."""
     answered = [page for page in pages if page.answered]
     return [
         page
         for page in answered
         if page.is_final
-        and getattr(page, "is_empty", not page.records)
+        and not (page.records or page.has_dropped)
         and not any(each.before[-1:] == [page] and each.reader == page.reader for each in answered)
     ]
 
 
-def verdict(lines):
+def verdict(lines: Sequence[Line]) -> str:
     """`sound`, `open` or `broken`: whether queues explain a history, and it shows all of them."""
     attempts, calls = parsed(lines)
     pages, ends = [each for each in calls if each.answered], ends_of(calls)
@@ -150,7 +169,7 @@ def verdict(lines):
     return "sound" if is_shown(attempts, calls, ends, is_ended) else "open"
 
 
-def queues(attempts, queue=()):
+def queues(attempts: Attempts, queue: Attempts = ()) -> Iterator[Attempts]:
     """Every order in which the acknowledged attempts and some others can have been stored."""
     rest = [each for each in attempts if each not in queue]
     if all(each.acknowledged == FOR_EVER for each in rest):
@@ -160,7 +179,7 @@ def queues(attempts, queue=()):
             yield from queues(attempts, (*queue, each))
 
 
-def explains(queue, key, pages, ends, is_ended):
+def explains(queue: Attempts, key: str | None, pages: Pages, ends: Pages, is_ended: bool) -> bool:
     """Whether each reading is a beginning of the queue, and each end follows all that is due."""
     for page in pages:
         places = {0}
@@ -174,7 +193,7 @@ def explains(queue, key, pages, ends, is_ended):
     return True
 
 
-def after(queue, at, values, page, skips):
+def after(queue: Attempts, at: int, values: Sequence[str], page: Page, skips: int) -> Iterator[int]:
     """The places at which a page can end that begins at `at`."""
     if not values:
         yield at
@@ -185,7 +204,9 @@ def after(queue, at, values, page, skips):
             yield from after(queue, at + 1, values, page, skips - 1)
 
 
-def is_end(queue, at, key, end, pages, is_ended):
+def is_end(
+    queue: Attempts, at: int, key: str | None, end: Page, pages: Pages, is_ended: bool
+) -> bool:
     """Whether nothing after a place was acknowledged or delivered before an end was asked for."""
     seen = {each for page in pages if page.stream == end.stream for each in page.records}
     for each in queue[at:]:
@@ -199,7 +220,7 @@ def is_end(queue, at, key, end, pages, is_ended):
     )
 
 
-def is_passed(one, other, pages):
+def is_passed(one: Page, other: Page, pages: Pages) -> bool:
     """Whether a reading never gets a record that another one got before the same cursor."""
     if (one.stream, one.cursor) != (other.stream, other.cursor):
         return False
@@ -211,15 +232,15 @@ def is_passed(one, other, pages):
     return any(all(got[each] < n for got in later) for each, n in Counter(other.got).items())
 
 
-def most(readings):
+def most(readings: Iterable[list[Record]]) -> Counter[Record]:
     """How often each record is in one of the readings at most."""
-    found = Counter()
+    found = Counter[Record]()
     for each in readings:
         found |= Counter(each)
     return found
 
 
-def is_shown(attempts, calls, ends, is_ended):
+def is_shown(attempts: Attempts, calls: Pages, ends: Pages, is_ended: bool) -> bool:
     """Whether something was acknowledged and delivered, and nothing stays undecided."""
     acknowledged = [each for each in attempts if each.acknowledged < FOR_EVER]
     due = Counter((each.key, each.value) for each in acknowledged)
@@ -237,10 +258,13 @@ def is_shown(attempts, calls, ends, is_ended):
     )
 
 
-def saw(lines, kind, record, reader, line):
+def saw(
+    lines: Sequence[Line], kind: str, record: AffectedRecord | None, reader: object, line: int
+) -> bool:
     """Whether the reader of an anomaly was answered on its line, and its reading shows it."""
     attempts, pages = parsed(lines)
     (page,) = (each for each in pages if (each.answered, each.reader) == (line, reader))
+    assert record is not None
     name = record.key, record.value
     sent = sum((each.key, each.value) == name and each.begun < line for each in attempts)
     of_key = [each for each in page.got if each[0] == record.key]

@@ -4,10 +4,15 @@ Written from docs/reference/histories.md, and with no code of the judge. A time 
 """
 
 from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations, pairwise, product
 
 FOR_EVER = 10**9
+Cell = tuple[str, int, str]
+"""A stream, an offset and the value there."""
+UNKNOWN = -1
+"""The offset of a send that was not acknowledged."""
 
 
 @dataclass(eq=False)
@@ -20,10 +25,10 @@ class Send:
     index: int
     outcome: str = "open"
     ended: int = FOR_EVER
-    offset: int | None = None
+    offset: int = UNKNOWN
 
     @property
-    def cell(self):
+    def cell(self) -> Cell:
         """Its stream, offset and value."""
         return self.stream, self.offset, self.value
 
@@ -34,7 +39,7 @@ class Poll:
 
     began: int
     ended: int
-    cells: list | None
+    cells: list[Cell] | None
 
 
 @dataclass(eq=False)
@@ -44,35 +49,39 @@ class Run:
     client: str
     stream: str
     is_from_start: bool
-    polls: list = field(default_factory=list)
+    polls: list[Poll] = field(default_factory=list)
     is_final: bool = False
     """Whether the client polled until nothing came, after all produces."""
     has_ended: bool = False
     """Whether it once got nothing after all produces, whatever came next."""
 
     @property
-    def cells(self):
+    def cells(self) -> list[Cell]:
         """Stream, offset and value of each record."""
         return [cell for poll in self.polls for cell in poll.cells or ()]
 
     @property
-    def began(self):
+    def began(self) -> int:
         """When it got its first record."""
         return next(poll.ended for poll in self.polls if poll.cells)
 
     @property
-    def offsets(self):
+    def offsets(self) -> list[int]:
         """The offset of each record."""
         return [offset for _, offset, _ in self.cells]
 
 
-def first_reads(runs):
+Sends = Sequence[Send]
+Runs = Sequence[Run]
+
+
+def first_reads(runs: Runs) -> dict[Cell, int]:
     """When each record was first delivered."""
     polls = sorted((poll for run in runs for poll in run.polls), key=lambda poll: -poll.ended)
     return {cell: poll.ended for poll in polls for cell in poll.cells or ()}
 
 
-def is_torn(acknowledged, runs, *, knows_start):
+def is_torn(acknowledged: Sends, runs: Runs, *, knows_start: bool) -> bool:
     """Whether two records share an offset, or a run goes back or passes a record."""
     cells = [*(each.cell for each in acknowledged)]
     cells += first_reads(runs).keys() - cells
@@ -88,14 +97,16 @@ def is_torn(acknowledged, runs, *, knows_start):
     return False
 
 
-def senders(cells, sends, fits):
+def senders(
+    cells: Sequence[Cell], sends: Sends, fits: Callable[[Cell, Send], bool]
+) -> Iterator[dict[Cell, Send]]:
     """Every way to give each record a send of its own."""
     for chosen in product(*([each for each in sends if fits(cell, each)] for cell in cells)):
         if len({*chosen}) == len(chosen):
             yield dict(zip(cells, chosen, strict=True))
 
 
-def in_time(stored, read):
+def in_time(stored: Mapping[Cell, Send], read: Mapping[Cell, int]) -> bool:
     """Whether no record is read before its send began, or lies after one that was sent later."""
     for (one, first), (other, second) in combinations(sorted(stored.items()), 2):
         known = min(second.ended if second.outcome == "ok" else FOR_EVER, read.get(other, FOR_EVER))
@@ -105,7 +116,7 @@ def in_time(stored, read):
     return all(send.began < read.get(cell, FOR_EVER) for cell, send in stored.items())
 
 
-def jepsen(sends, runs):
+def jepsen(sends: Sends, runs: Runs) -> str:
     """`broken`, `sound` if the history is also complete, or `open`."""
     acknowledged, read = [each for each in sends if each.outcome == "ok"], first_reads(runs)
     if is_torn(acknowledged, runs, knows_start=True):
@@ -127,7 +138,7 @@ def jepsen(sends, runs):
     return "sound" if is_shown else "open"
 
 
-def end_of(run, acknowledged):
+def end_of(run: Run, acknowledged: Sends) -> int | None:
     """When a run from the beginning began three or more last empty polls after the last send."""
     answered = [poll for poll in run.polls if poll.cells is not None]
     empty = answered[max((at + 1 for at, it in enumerate(answered) if it.cells), default=0) :]
@@ -136,14 +147,14 @@ def end_of(run, acknowledged):
     return empty[0].began if is_end else None
 
 
-def kafka(sends, runs, *, is_complete):
+def kafka(sends: Sends, runs: Runs, *, is_complete: bool) -> str:
     """The same for Kafka's tools, which log no beginning, no certain failure and no common time."""
     acknowledged = sorted((it for it in sends if it.outcome == "ok"), key=lambda it: it.ended)
     read, placed = first_reads(runs), {each.cell for each in acknowledged}
     firsts = {stream: offset for stream, offset, _ in sorted(placed, reverse=True)}
     unknown = [each for each in sends if each.outcome != "ok"]
 
-    def are_sent(cells):
+    def are_sent(cells: Iterable[Cell]) -> bool:
         return Counter(each[2] for each in cells) <= Counter(each.value for each in unknown)
 
     below = {each for each in read if each[1] < firsts.get(each[0], FOR_EVER)}
@@ -176,6 +187,6 @@ def kafka(sends, runs, *, is_complete):
     return "sound" if is_shown else "open"
 
 
-def new(run, older):
+def new(run: Run, older: Collection[Cell]) -> Iterator[Cell]:
     """The records of a run that are not from an earlier test."""
     return (each for each in run.cells if each not in older)

@@ -2,16 +2,21 @@
 
 import json
 from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations, count, groupby, product
+from pathlib import Path
 from random import Random
 
 from malachi_model.checker.support.exits import Exit
 from testbed.histories import history_oracle, offset_oracle
 from testbed.histories.edn_text import edn
-from testbed.histories.generated_histories import cluster_of
-from testbed.histories.offset_oracle import FOR_EVER, Poll, Run, Send
+from testbed.histories.generated_histories import Cluster, Record, cluster_of
+from testbed.histories.history_oracle import Line
+from testbed.histories.offset_oracle import FOR_EVER, UNKNOWN, Poll, Run, Runs, Send, Sends
 
+Logged = tuple[str, str]
+"""A writer, and a line of its log."""
 FOREIGN = (
     "SLF4J: no provider",
     "{t=LEADER_NOT_AVAILABLE} (NetworkClient)",
@@ -33,12 +38,12 @@ FOREIGN = (
 )
 
 
-def clock(at):
+def clock(at: int) -> str:
     """A time of day that passes midnight."""
     return f"2031-04-0{2 + (at > 20)}T{23 * (at <= 20):02}:00:{at // 3 % 60:02}.{at // 2:07}Z"
 
 
-ENVELOPES = {
+ENVELOPES: dict[str, Callable[[str, int, str], str]] = {
     "compose": lambda who, _, line: f"{who}  | {line}",
     "compose in CI": lambda who, at, line: f"{clock(at)} \x1b[36m{who}  |\x1b[0m {line}",
     "kubectl": lambda who, at, line: f"[pod/{who}/main] {clock(at)} {line}",
@@ -59,9 +64,10 @@ ENVELOPES = {
 NAMELESS = ("docker", "times", "none")
 
 
-def collected(random, envelope, lines):
+def collected(random: Random, envelope: str, lines: Iterable[Logged]) -> str:
     """A log of writers' lines, with foreign lines inside and outside of the envelopes."""
-    wrap, found = ENVELOPES[envelope], []
+    wrap = ENVELOPES[envelope]
+    found: list[str] = []
     for who, line in lines:
         while random.random() < (0.05 if found else 0.5):
             other = random.choice(FOREIGN)
@@ -70,12 +76,12 @@ def collected(random, envelope, lines):
     return "".join(f"{each}\n" for each in found)
 
 
-def value_of(record):
+def value_of(record: Record) -> str:
     """A record's key becomes a part of its value."""
     return f"{record['key'] or ''}{record['value']}"
 
 
-def calls_of(lines):
+def calls_of(lines: Sequence[Line]) -> Iterator[tuple[int, Line, str, int, Line]]:
     """The time and the line of each call's beginning, its outcome, and the same of its end."""
     begun = {line["invoke"]: (at, line) for at, line in enumerate(lines) if "invoke" in line}
     for at, line in enumerate(lines):
@@ -84,19 +90,20 @@ def calls_of(lines):
     yield from ((*each, "open", FOR_EVER, {}) for each in begun.values())
 
 
-def transcript(cluster, lines):
+def transcript(cluster: Cluster, lines: Sequence[Line]) -> tuple[list[Send], list[Send], list[Run]]:
     """The sends of an earlier run, and the sends and the runs of a history."""
-    sends, runs, places = [], [], {}
+    sends, runs = [], []
+    places: dict[tuple[str, str], tuple[Run, int]] = {}
     for began, asked, outcome, ended, line in calls_of(lines):
         if asked["op"] == "produce":
             for n, each in enumerate(asked["records"]):
-                at = cluster.offsets[asked["invoke"]][n] if outcome == "ok" else None
+                at = cluster.offsets[asked["invoke"]][n] if outcome == "ok" else UNKNOWN
                 sent = cluster.stream_of(each), value_of(each)
                 sends.append(Send(*sent, began, n, outcome, ended, at))
             continue
         reader, origin = (asked["client"], asked["stream"]), history_oracle.place(asked["from"])
         run, place = places.pop(reader, (None, None))
-        if place != origin or "skipped" in line:
+        if run is None or place != origin or "skipped" in line:
             run = Run(*reader, is_from_start=not origin and "skipped" not in line)
             runs.append(run)
         run.polls.append(Poll(began, ended, None))
@@ -116,11 +123,15 @@ def transcript(cluster, lines):
     return old, sorted(sends, key=lambda each: each.began), runs
 
 
-def jepsen_entries(sends, runs):
+def jepsen_entries(sends: Sends, runs: Runs) -> list[Line]:
     """The operations of the kafka workload. A process assigns itself a key for each run."""
-    entries, processes, readers = [], count(), {}
+    entries: list[tuple[int, Line]] = []
+    readers: dict[tuple[str, str], int] = {}
+    processes = count()
 
-    def entry(at, process, kind, name, value, **more):
+    def entry(
+        at: int, process: int | str, kind: str, name: str, value: object, **more: object
+    ) -> None:
         entries.append((at, {"type": kind, "process": process, "f": name, "value": value, **more}))
 
     for began, group in groupby(sends, key=lambda each: each.began):
@@ -147,7 +158,7 @@ def jepsen_entries(sends, runs):
     return [each for _, each in sorted(entries, key=lambda each: each[0])]
 
 
-def jepsen_text(random, entries):
+def jepsen_text(random: Random, entries: Iterable[Line]) -> tuple[str, str]:
     """A history as Jepsen stores it, or as a log; and the name of that form."""
     is_edn = random.random() < 0.3
     lines = [edn(each).replace('"txn"', ":txn") if is_edn else json.dumps(each) for each in entries]
@@ -163,16 +174,21 @@ def jepsen_text(random, entries):
     return text, f"{'EDN' if is_edn else 'JSON'}, {form}"
 
 
-def kafka_events(sends, runs):
+def kafka_events(sends: Sends, runs: Runs) -> list[Logged]:
     """The events of one producer, and of a consumer for each client and stream, with their times.
 
     A consumer keeps its partition to the end only if it is a final reader that got there.
     """
-    events = [(0, "producer-1", {"name": "startup_complete"})]
+    events: list[tuple[int, str, Line]] = [(0, "producer-1", {"name": "startup_complete"})]
     for each in sends:
-        event = {"name": "producer_send_error", "key": None, "value": each.value, "topic": "t"}
+        event: Line = {
+            "name": "producer_send_error",
+            "key": None,
+            "value": each.value,
+            "topic": "t",
+        }
         if each.outcome == "ok":
-            place = {"partition": int(each.stream), "offset": each.offset}
+            place: Line = {"partition": int(each.stream), "offset": each.offset}
             event |= {"name": "producer_send_success", **place}
         events.append((each.ended, "producer-1", event))
     acknowledged = sum(each.outcome == "ok" for each in sends)
@@ -185,7 +201,9 @@ def kafka_events(sends, runs):
         moved = [("revoked", [place])] * (who in consumers) + [("assigned", [place])]
         timed = [(run.polls[0].began, rebalance(*each)) for each in moved]
         consumers.setdefault(who, run.polls[0].began)
-        for poll in (each for each in run.polls if each.cells):
+        for poll in run.polls:
+            if not poll.cells:
+                continue
             for _, offset, value in poll.cells:
                 record = {"key": None, "value": value, **place, "offset": offset}
                 timed.append((poll.ended, {"name": "record_data", **record}))
@@ -202,12 +220,12 @@ def kafka_events(sends, runs):
     ]
 
 
-def rebalance(how, partitions):
+def rebalance(how: str, partitions: Sequence[object]) -> Line:
     """A consumer gets or loses partitions."""
     return {"name": f"partitions_{how}", "partitions": partitions}
 
 
-def kafka_texts(random, events):
+def kafka_texts(random: Random, events: Iterable[Logged]) -> tuple[list[str], str]:
     """The logs, mixed in one file or in a file each; and the name of their form."""
     form = random.choice([*ENVELOPES])
     if form not in NAMELESS and random.random() < 0.8:
@@ -222,8 +240,8 @@ class Written:
 
     tool: str
     form: str
-    texts: list
-    options: list
+    texts: list[str]
+    options: list[str]
     right: str
     """What this format shows: `sound`, `open` or `broken`."""
     native: str
@@ -234,14 +252,14 @@ class Written:
     excuse: str = ""
     """Why a release may have blamed the history, although it shows no anomaly in any format."""
 
-    def arguments(self, folder):
+    def arguments(self, folder: Path) -> list[str]:
         """Write the files; the arguments that judge them."""
         paths = [folder / f"{self.tool}-{number}.log" for number in range(len(self.texts))]
         for path, text in zip(paths, self.texts, strict=True):
             path.write_text(text, "utf-8")
         return [*self.options, *map(str, paths)]
 
-    def is_right(self, code):
+    def is_right(self, code: int) -> bool:
         """Whether an exit code agrees with the oracle, which may blame only a damaged cluster."""
         if self.right == "broken":
             return self.is_damaged and code == Exit.BROKEN
@@ -249,7 +267,7 @@ class Written:
         return code == Exit.OK if self.right == "sound" else code in undecided
 
 
-def short_runs(sends, runs):
+def short_runs(sends: Sends, runs: Runs) -> Iterator[Run]:
     """The runs that got nothing after all produces, although there were later records."""
     known = {*offset_oracle.first_reads(runs), *(it.cell for it in sends if it.outcome == "ok")}
     for run in (each for each in runs if each.has_ended):
@@ -257,7 +275,7 @@ def short_runs(sends, runs):
             yield run
 
 
-def hidden_from_jepsen(sends, runs):
+def hidden_from_jepsen(sends: Sends, runs: Runs) -> Iterator[str]:
     """Yield why a history does not show what the generator knows to be wrong."""
     for run in short_runs(sends, runs):
         if not run.is_from_start:
@@ -266,7 +284,7 @@ def hidden_from_jepsen(sends, runs):
             yield "one empty poll is not the end"
 
 
-def hidden_from_kafka(old, sends, runs):
+def hidden_from_kafka(old: Sends, sends: Sends, runs: Runs) -> Iterator[str]:
     """The same for the logs of Kafka's tools."""
     read = offset_oracle.first_reads(runs)
     if any(short_runs(sends, runs)):
@@ -290,7 +308,7 @@ def hidden_from_kafka(old, sends, runs):
             yield "a producer does not log in which order it began the sends that failed"
 
 
-def written(seed):
+def written(seed: int) -> Iterator[Written]:
     """The history of a seed as Jepsen writes it, and as Kafka's tools do."""
     cluster, random = cluster_of(seed), Random(f"written {seed}")
     lines = cluster.history()
@@ -309,7 +327,7 @@ def written(seed):
     yield Written("kafka", form, texts, ["--complete"] * is_complete, right, *known, reason, excuse)
 
 
-def many_keys(keys):
+def many_keys(keys: int) -> str:
     """A correct history with four sends for each key, and one process that polls them all."""
     entries = []
     for key, at in product(range(keys), range(4)):
