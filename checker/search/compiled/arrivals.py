@@ -25,9 +25,12 @@ from malachi_model.checker.search.compiled.memory import FULL_WORD
 def skip_masks(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
     """Return for each step a 128-bit mask that says after which steps it can be skipped.
 
-    A mask is two 64-bit integers. Bit n + 1 is set if the step need not be taken in a state that
-    was first reached by step n, because the two commute. Bit 0 means an unknown step, and bit 127
-    all steps with higher numbers, so neither is ever set.
+    `reads` and `writes` have, for each step, the indices of the state variables that it uses. The
+    result has two 64-bit integers for each step: the low half of its mask, and then the high half.
+
+    Bit n + 1 is set if the step need not be taken in a state that was first reached by step n,
+    because the two commute. Bit 0 means an unknown step, and bit 127 (`ARRIVALS`) means any step
+    whose number is too high to have its own bit, so neither is ever set.
     """
     written = [sum(1 << part for part in set(parts)) for parts in writes]
     touched = [

@@ -85,8 +85,9 @@ def host_cpu() -> tuple[str, str]:
 def compile_to_object(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
     """Compile Python source to an object file that exports the functions named in `called`.
 
-    Each is exported as `kernel.NAME`. The code is for this processor. Raises SyntaxError for a
-    construct that this compiler does not support.
+    Each is exported as `kernel.NAME`. `constants` has the globals of the source's module, whose
+    integers are compiled in. The code is for this processor. Raises SyntaxError for a construct
+    that this compiler does not support.
     """
     target = llvm.Target.from_default_triple().create_target_machine(*host_cpu(), opt=2, jit=True)
     module = llvm.parse_assembly(translate_to_ir(source, constants, set(called)))
@@ -107,6 +108,7 @@ def translate_to_ir(source: str, constants: Mapping[str, object], called: set[st
         for name, (parameters, body) in INSTRUCTIONS.items()
     ]
     nodes = [each for each in ast.parse(source).body if isinstance(each, ast.FunctionDef)]
+    # A primitive's parameters are a string such as "ab", with one letter for each.
     arities = {name: len(parameters) for name, (parameters, _) in INSTRUCTIONS.items()}
     arities |= {each.name: len(each.args.args) for each in nodes}
     for node in nodes:
@@ -132,6 +134,11 @@ class FunctionTranslator:
     def __init__(
         self, node: ast.FunctionDef, constants: Mapping[str, object], arities: Mapping[str, int]
     ) -> None:
+        """Translate the function `node` at once, and leave the IR of its body in `lines`.
+
+        `constants` has the module's globals, and `arities` has the number of parameters of each
+        function that may be called.
+        """
         self._constants, self._arities = constants, arities
         self._numbers = count()
         self._exits: list[str] = []
@@ -140,9 +147,11 @@ class FunctionTranslator:
         names = (each for each in ast.walk(node) if isinstance(each, ast.Name))
         stored = {each.id for each in names if isinstance(each.ctx, ast.Store)}
         self._variables = stored.union(self.parameters)
+        # The variable `x` lives in a stack slot, whose address is in the register `%x.at`.
         self.lines = ["start.0:", *(f"%{each}.at = alloca i64" for each in sorted(self._variables))]
         self.lines += [f"store i64 %{each}, ptr %{each}.at" for each in self.parameters]
         self._emit_block(node.body[1:] if ast.get_docstring(node) else node.body)
+        # Every function returns an integer, so one that runs to its end returns 0.
         self.lines.append("ret i64 0")
 
     def _emit_block(self, statements: Sequence[ast.stmt]) -> None:
@@ -190,7 +199,10 @@ class FunctionTranslator:
                 raise _unsupported_error(node)
 
     def _emit_body_and_close_loop(self, head: str, body: Sequence[ast.stmt]) -> None:
-        """Emit a loop's body, the jump back to the label `head`, and the label after the loop."""
+        """Emit a loop's body, the jump back to the label `head`, and the label after the loop.
+
+        The caller has pushed that last label onto `_exits`, and this method pops it.
+        """
         self._emit_block(body)
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 
@@ -229,6 +241,8 @@ class FunctionTranslator:
 
     def _emit_conditional(self, node: ast.expr) -> str:
         """Emit code for a conditional or short-circuit expression, and return its register."""
+        # Each path stores its value in `result` and jumps to `end`. Both cases leave the code at
+        # the path that evaluates `last`: the `else` value, or the last operand of `and` or `or`.
         result, end = self._emit_temporary("0"), self._fresh_name()
         match node:
             case ast.IfExp(test, body, last):
@@ -238,6 +252,7 @@ class FunctionTranslator:
             case ast.BoolOp(operator, [*operands, last]):
                 for operand in operands:
                     value, next_label = self._emit_expr(operand), self._fresh_name()
+                    # `and` goes on after a value that is not 0, and `or` after one that is.
                     name = "ne" if isinstance(operator, ast.And) else "eq"
                     goes_on = self._emit(f"icmp {name} i64 {value}, 0")
                     self.lines.append(f"store i64 {value}, ptr {result}")

@@ -27,6 +27,16 @@ counts as visited only after all its words were compared, so a hash collision lo
 
 A row also records the step that first reached its state (ARRIVAL). That field is neither hashed nor
 compared; the module `arrivals` explains its use.
+
+A *guard* is a cheap test that can rule a step out. A guard that holds, a violated invariant and a
+reached goal are each cached as one dummy outcome, so "has outcomes" is the test for all of them.
+Steps that read similar variables form a *group*, which is looked up as one `function`. The visited
+set has two halves (*partitions*), one for each thread.
+
+Several loops keep a set of up to 64 states in the bits of one word. They take its first member with
+`lowest_bit(bits)`, and remove that member with `bits &= bits - 1`. `product` multiplies modulo
+2**64, and `load_half` and `store_half` access an array of 32-bit integers. The kernels that Python
+calls leave their results in the argument array, and always return 0.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -226,6 +236,7 @@ MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
 def hash_factor(word: int) -> int:
     """Return the odd multiplier for hashing the 64-bit word number `word` of a packed state."""
+    # Scramble the word's number, so that equal words at different positions hash differently.
     hashed = product(word + 1, MIX)
     return product(hashed ^ shifted(hashed, 29), MIX_AGAIN) | 1
 
@@ -246,6 +257,7 @@ def state_word(row: int, position: int) -> int:
 
     The bits that record which step first reached the state are cleared.
     """
+    # Those bits are in word 0. Any other word is masked with -1, which has all bits set.
     return load(row, position) & (-1 if position else ~(ARRIVALS << ARRIVAL))
 
 
@@ -286,7 +298,9 @@ def key_difference(slot: int, row: int, masks: int) -> int:
 def find(table: int, shift: int, last: int, row: int, masks: int, function: int) -> int:
     """Return the address of the cache slot for the step or predicate `function` in the state `row`.
 
-    If no result is cached, return the empty slot where it would go.
+    If no result is cached, return the empty slot where it would go. `table`, `shift` and `last` are
+    the arguments TABLE, TABLE_SHIFT and TABLE_LAST. `masks` points to the mask of the bits that
+    `function` reads.
     """
     position = shifted(key_hash(row, masks, function), shift)
     return find_slot_from(position, table, last, row, masks, function)
@@ -297,8 +311,8 @@ def find_slot_from(
 ) -> int:
     """Probe the result cache for the result of step or predicate `function` in the state `row`.
 
-    Probing starts at index `position`. Returns the address of the matching slot, or of the first
-    empty slot.
+    Probing starts at index `position`, and wraps around after the index `last`. Returns the address
+    of the matching slot, or of the first empty slot.
     """
     while True:
         slot = table + position * (SLOT * 8)
@@ -313,7 +327,8 @@ def find_slot_from(
 def emit_successors(context: int, row: int, entry: int, target: int) -> int:
     """Write the successors from a step's cached outcomes at `target`, except redundant ones.
 
-    `entry` is the cache entry, which encodes the number and position of the outcomes.
+    `entry` is the cache entry, which encodes the number and position of the outcomes. A successor
+    is redundant if another order of the same steps reaches it, which the masks at SKIPPED say.
     Returns the address after the last successor.
     """
     count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
@@ -331,7 +346,8 @@ def emit_successors(context: int, row: int, entry: int, target: int) -> int:
         outcome += (WORDS + 1) * 8
         # A successor that may be skipped is overwritten by the next one. This avoids a branch,
         # which the processor could not predict.
-        target += (~shifted(load(skipped, 2 * step), arrival & 63) & 1) * (WORDS * 8)
+        is_needed = ~shifted(load(skipped, 2 * step), arrival & 63) & 1
+        target += is_needed * (WORDS * 8)
     return target
 
 
@@ -346,6 +362,7 @@ def route_states(context: int, row: int, end: int) -> None:
         for number in range(size):
             odd |= (hash_of(row + number * (WORDS * 8)) & 1) << number
         for partition in range(2):
+            # Half 0 gets the other states: the XOR flips the lowest `size` bits.
             bits = odd if partition else odd ^ shifted(-1, 64 - size)
             out, taken = load(context, OUT + partition), load(context, OUT_COUNT + partition)
             while bits:
@@ -363,6 +380,7 @@ def room_left(context: int) -> int:
 
 def rows_that_fit(context: int) -> int:
     """Return how many more states can be expanded before successors or misses fill a buffer."""
+    # At worst, a state has OUT_MARGIN successors, and one miss for each active look-up.
     misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
     return min(
         room_left(context) // max(1, load(context, OUT_MARGIN)),
@@ -377,7 +395,7 @@ def append_pair(context: int, pairs: int, count: int, index: int, function: int)
     array `context` has the list's address and length.
     """
     number = load(context, count)
-    position = load(context, pairs) + number * 16
+    position = load(context, pairs) + number * 16  # a pair has two words, or 16 bytes
     store(position, 0, index)
     store(position, 1, function)
     store(context, count, number + 1)
@@ -408,9 +426,12 @@ def expand(context: int) -> int:
 def look_up(context: int, first: int, size: int, function: int) -> int:
     """Look up the cached results of the step or predicate `function` for up to 64 states.
 
-    Returns a bit mask of the states in which `function` has outcomes. It also records the cache
-    entries found, and the misses. Most keys are in the first slot that is tried, and are found
-    without a branch.
+    These are the `size` states from the index `first` on. Returns a bit mask of those in which
+    `function` has outcomes. Most keys are in the first slot that is tried, and are found without a
+    branch.
+
+    Each state's cache entry is left in the first BLOCK words at ENTRIES, and each miss is appended
+    to MISSES. The next BLOCK words at ENTRIES are scratch space for the positions of the slots.
     """
     rows = load(context, ROWS) + first * (WORDS * 8)
     mask, entries = load(context, MASKS) + function * (WORDS * 8), load(context, ENTRIES)
@@ -465,6 +486,7 @@ def expand_misses(context: int) -> int:
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
     successors = target = load(context, SUCCESSORS)
+    # Stop while the output buffers still have room for the successors of one more state.
     limit = successors + (room_left(context) - load(context, OUT_MARGIN)) * (WORDS * 8)
     while index < last and target <= limit:
         pair = load(context, MISSES) + index * 16
@@ -502,7 +524,9 @@ def reserve_slot(
 ) -> int:
     """Reserve a cache slot for the step or predicate `function` in the state `row`.
 
-    The new key is listed at index `count` of `keys`. Returns 1, or 0 if the key already had a slot.
+    The new key is listed at index `count` of `keys`, as the function's number, the slot's address
+    and the state. Returns 1, or 0 if the key already had a slot. `table`, `shift`, `last` and
+    `masks` are the arguments TABLE, TABLE_SHIFT, TABLE_LAST and MASKS.
     """
     mask = masks + function * (WORDS * 8)
     slot = find(table, shift, last, row, mask, function)
@@ -531,6 +555,8 @@ def insert_states(context: int) -> int:
     logged, limit = load(context, LOG_COUNT), load(context, SEEN_LIMIT)
     portion, portion_shift = load(context, PORTION), load(context, PORTION_SHIFT)
     first, hashes = load(context, FIRST), load(context, HASHES)
+    # `hashes` has two ring buffers of BATCH words: the hashes from stage 1, and then the index
+    # positions from stage 2. The loop starts early, so that both are filled when `first` is due.
     index = first - 2 * AHEAD
     while index < last and logged < limit:
         # Stage 1, far ahead: hash a state, and prefetch its part of the index.
@@ -538,10 +564,12 @@ def insert_states(context: int) -> int:
             hashed = hash_of(rows + (index + 2 * AHEAD) * (WORDS * 8))
             store(hashes, ring_slot(index + 2 * AHEAD), hashed)
             fetch(seen + shifted(hashed, shift) * 4, 0)
+            # An index entry has 4 bytes. Probing may run into the next line of the processor's
+            # cache, so the memory 3 words further on is fetched too.
             fetch(seen + shifted(hashed, shift) * 4, 3)
         # Stage 2, less far ahead: find the likely entry, and prefetch the state that it points to.
         hashed = load(hashes, ring_slot(index + AHEAD))
-        if shifted(shifted(hashed, 1), portion_shift) == portion:
+        if is_in_portion(hashed, portion, portion_shift):
             position = candidate_slot(
                 seen, shifted(hashed, shift), seen_last, tag_of(hashed, seen_last)
             )
@@ -549,7 +577,7 @@ def insert_states(context: int) -> int:
             fetch(log + max(0, (load_half(seen, position) & seen_last) - 1) * (WORDS * 8), 0)
         # Stage 3: compare the current state, and append it to the log if it is new.
         hashed, row = load(hashes, ring_slot(index)), rows + index * (WORDS * 8)
-        if index >= first and shifted(shifted(hashed, 1), portion_shift) == portion:
+        if index >= first and is_in_portion(hashed, portion, portion_shift):
             position = probe(
                 seen, load(hashes, BATCH + ring_slot(index)), seen_last, log, hashed, row
             )
@@ -563,6 +591,13 @@ def insert_states(context: int) -> int:
     return 0
 
 
+def is_in_portion(hashed: int, portion: int, portion_shift: int) -> bool:
+    """Return whether a hash's top bits equal `portion`, so that the current pass handles it."""
+    # With a single pass, all 64 bits have to be shifted out. One shift by 64 is undefined in
+    # machine code, so the shift is split in two.
+    return shifted(shifted(hashed, 1), portion_shift) == portion
+
+
 def ring_slot(index: int) -> int:
     """Return the position of state number `index` in the ring buffer of recent hashes."""
     return index & (BATCH - 1)
@@ -574,7 +609,7 @@ def prefetch_entries(context: int, rows: int, count: int) -> None:
     for number in range(count):
         hashed = hash_of(rows + number * (WORDS * 8))
         store(hashes, number, hashed)
-        fetch(seen + shifted(hashed, shift) * 4, 0)
+        fetch(seen + shifted(hashed, shift) * 4, 0)  # an entry of the index has 4 bytes
 
 
 def tag_of(hashed: int, last: int) -> int:
@@ -582,14 +617,16 @@ def tag_of(hashed: int, last: int) -> int:
 
     If two tags differ, the states differ, so most states need not be compared in full.
     """
-    # `last` is the mask of an entry's low bits, which hold the position. The tag has the rest.
+    # `last` is the mask of an entry's low bits, which hold the position. The tag has the rest of
+    # the entry's 32 bits, and START_MASK serves here as a mask of 32 ones.
     return hashed & (START_MASK ^ last)
 
 
 def candidate_slot(seen: int, position: int, last: int, tag: int) -> int:
     """Probe the visited set's index from `position`, for an entry that is empty or has this tag.
 
-    The tag is some bits of a state's hash. Returns the entry's position.
+    The tag is some bits of a state's hash. `last` is the last position of the index, and so also
+    the mask of the bits of an entry that lie below the tag. Returns the entry's position.
     """
     entry = load_half(seen, position)
     # The XOR is at most `last` only if the tags are equal, and the product is 0 for an empty entry.
@@ -600,7 +637,12 @@ def candidate_slot(seen: int, position: int, last: int, tag: int) -> int:
 
 
 def probe(seen: int, position: int, last: int, log: int, hashed: int, row: int) -> int:
-    """Return the free index position for a new state, or -1 if the visited set has the state."""
+    """Return the free index position for a new state, or -1 if the visited set has the state.
+
+    `row` is the state, and `hashed` is its hash. Probing starts at `position` in the index `seen`.
+    `last` is the last position there, and so also the mask of the bits of an entry that lie below
+    the tag.
+    """
     tag = tag_of(hashed, last)
     while True:
         entry = load_half(seen, position)
@@ -635,6 +677,7 @@ def check_states(context: int) -> int:
             hit = look_up(context, index, size, load(load(context, ACTIVE), turn))
             while hit:
                 count_state(context, load(entries, lowest_bit(hit)))
+                # In the list of hits only the state's index matters, so the function is given as 0.
                 append_pair(context, HITS, HIT_COUNT, index + lowest_bit(hit), 0)
                 hit &= hit - 1
         index += size
@@ -659,7 +702,7 @@ def tally_misses(context: int) -> int:
         row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
         slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
         entry = load(slot, WORDS)
-        if shifted(entry, COUNT_SHIFT) & COUNT_MASK:
+        if has_outcomes(entry):
             count_state(context, entry)
     return 0
 
@@ -685,10 +728,11 @@ def reindex_states(context: int) -> int:
         prefetch_entries(context, load(context, LOG) + index * (WORDS * 8), size)
         for number in range(size):
             hashed = load(hashes, number)
-            if shifted(shifted(hashed, 1), portion_shift) == portion:
+            if is_in_portion(hashed, portion, portion_shift):
                 position = shifted(hashed, shift)
                 while load_half(seen, position) != 0:
                     position = (position + 1) & seen_last
+                # An entry counts positions in the log from 1, because 0 means an empty entry.
                 store_half(seen, position, tag_of(hashed, seen_last) | (index + number + 1))
         index += size
     return 0
@@ -707,6 +751,7 @@ def rehash_cache(context: int) -> int:
         entry = load(slot, WORDS)
         if entry != 0 and (entry & START_MASK) != PENDING:
             function = shifted(entry, FUNCTION_SHIFT) - 1
+            # A slot begins with its key, so the old slot can stand in for a state with that key.
             target = find(table, shift, table_last, slot, masks + function * (WORDS * 8), function)
             for j in range(WORDS + 1):
                 store(target, j, load(slot, j))
@@ -722,6 +767,7 @@ def find_matches(context: int) -> int:
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
         if key_difference(key, row, mask) == 0:
+            # In the list of hits only the state's index matters, so the function is given as 0.
             append_pair(context, HITS, HIT_COUNT, index, 0)
     return 0
 
@@ -742,6 +788,7 @@ def find_parents(context: int) -> int:
             slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
             leads = leads or leads_to_target(context, row, load(slot, WORDS))
         if leads:
+            # In the list of hits only the state's index matters, so the function is given as 0.
             append_pair(context, HITS, HIT_COUNT, index, 0)
     return 0
 
@@ -752,6 +799,7 @@ def leads_to_target(context: int, row: int, entry: int) -> bool:
     The targets are passed in place of the visited set.
     """
     outcome = load(context, OUTCOMES) + (entry & START_MASK) * ((WORDS + 1) * 8)
+    # Here TO points to scratch space for one state.
     keeps, successor = load(context, KEEPS), load(context, TO)
     seen, shift, last = load(context, SEEN), load(context, SEEN_SHIFT), load(context, SEEN_LAST)
     for _ in range(shifted(entry, COUNT_SHIFT) & COUNT_MASK):
@@ -759,6 +807,7 @@ def leads_to_target(context: int, row: int, entry: int) -> bool:
         for j in range(WORDS):
             store(successor, j, (load(row, j) & load(keep, j)) | load(outcome, j))
         hashed = hash_of(successor)
+        # `probe` returns -1 if the set has the state.
         if probe(seen, shifted(hashed, shift), last, load(context, LOG), hashed, successor) < 0:
             return True
         outcome += (WORDS + 1) * 8
@@ -802,18 +851,20 @@ def list_step_keys(context: int) -> int:
     limit = min(load(context, KEY_ROOM), load(context, TABLE_LIMIT))
     while index < last:
         # A key has the group's number, its slot, and then, at byte 16, a state.
-        group = load(context, IN) + index * ((WORDS + 2) * 8)
-        first, size = load(members, 2 * load(group, 0)), load(members, 2 * load(group, 0) + 1)
+        key = load(context, IN) + index * ((WORDS + 2) * 8)
+        group_number, row = load(key, 0), key + 16
+        first, size = load(members, 2 * group_number), load(members, 2 * group_number + 1)
         if count + size > limit:
             break
         for turn in range(size):
             function = load(members, first + turn)
             guard = function + load(context, GUARDS)
-            slot = find(table, shift, table_last, group + 16, masks + guard * (WORDS * 8), guard)
-            # The first pass lists every guard, and the second each step whose guard holds.
-            if offset != 0 or shifted(load(slot, WORDS), COUNT_SHIFT) & COUNT_MASK:
+            slot = find(table, shift, table_last, row, masks + guard * (WORDS * 8), guard)
+            # The first pass, with an offset, lists every guard. The second pass, with the offset 0,
+            # lists each step whose guard holds.
+            if offset != 0 or has_outcomes(load(slot, WORDS)):
                 count += reserve_slot(
-                    table, shift, table_last, group + 16, masks, function + offset, keys, count
+                    table, shift, table_last, row, masks, function + offset, keys, count
                 )
         index += 1
     store(context, NEXT, index)
@@ -834,15 +885,13 @@ def compose_groups(context: int) -> int:
     joined, most = load(context, JOINED_COUNT), load(context, MOST)
     while index < last:
         # A key has the group's number, its slot, and then, at byte 16, a state.
-        group = load(context, IN) + index * ((WORDS + 2) * 8)
-        group_number = load(group, 0)
+        key = load(context, IN) + index * ((WORDS + 2) * 8)
+        group_number, group_slot, row = load(key, 0), load(key, 1), key + 16
         first, size = load(members, 2 * group_number), load(members, 2 * group_number + 1)
         count = 0
         for turn in range(size):
             function = load(members, first + turn)
-            slot = find(
-                table, shift, table_last, group + 16, masks + function * (WORDS * 8), function
-            )
+            slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
             entry = load(slot, WORDS)
             step_count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
             if joined + count + step_count > load(context, JOINED_ROOM):
@@ -856,8 +905,9 @@ def compose_groups(context: int) -> int:
             count += step_count
         if count < 0:
             break
+        # Fill in the group's entry. Its `count` outcomes begin at the index `joined`.
         store(
-            load(group, 1),
+            group_slot,
             WORDS,
             ((group_number + 1) << FUNCTION_SHIFT)
             | (min(count, COUNT_MASK) << COUNT_SHIFT)
@@ -919,7 +969,7 @@ def is_less_permuted(permutation: int, row: int, least: int) -> bool:
         current = load(least, load(field, 4)) & load(field, 5)
         if renamed != current:
             return shifted(renamed, load(field, 6)) < shifted(current, load(field, 6))
-        field += 56
+        field += 7 * 8
     return False
 
 
@@ -933,7 +983,7 @@ def permute_state(permutation: int, row: int, image: int) -> None:
         value_id = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
         word = load(field, 4)
         store(image, word, load(image, word) | load(load(field, 3), value_id))
-        field += 56
+        field += 7 * 8
 
 
 CALLED = (

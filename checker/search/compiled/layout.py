@@ -33,7 +33,9 @@ class BitLayout:
     """Says where a packed state stores each state variable: 64-bit word, shift and width."""
 
     words: int
+    """The number of 64-bit words in a packed state."""
     word: tuple[int, ...]
+    """For each state variable, the index of the word that holds it."""
     shift: tuple[int, ...]
     width: tuple[int, ...]
 
@@ -75,8 +77,8 @@ def layout_for(
 ) -> BitLayout:
     """Return a bit layout with room for `counts[i]` values of each state variable `i`.
 
-    `before` has the counts at an earlier time. Spare bits go to the variables whose counts grew,
-    the fastest first.
+    The layout has at least `least_words` words. `before` has the counts at an earlier time. Spare
+    bits go to the variables whose counts grew, the fastest first.
     """
     needed_widths = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
@@ -87,7 +89,7 @@ def layout_for(
     # A variable that has only its initial value may not have begun to change yet.
     growing = [part for part in by_growth if growth[part] > 1 or counts[part] == 1]
     widths, word_of = list(needed_widths), _assign_words(needed_widths, words)
-    assert word_of is not None, "so many words were tried"
+    assert word_of is not None, "the loop above found that the variables fit"
     free = _free_bits(words)
     for part, word in enumerate(word_of):
         free[word] -= widths[part]
@@ -101,7 +103,8 @@ def layout_for(
 
 def _free_bits(words: int) -> list[int]:
     """Return for each 64-bit word of a packed state how many bits are free for value ids."""
-    # The top bits of the first word hold PRESENT, and the step that first reached the state.
+    # In the first word, only the bits below position ARRIVAL are free. The higher ones hold the
+    # step that first reached the state, and PRESENT.
     return [ARRIVAL, *[BITS] * (words - 1)]
 
 

@@ -9,12 +9,21 @@ Steps that read nearly the same state variables form a group, which needs only o
 example, if one step reads x and another reads x and y, a single entry for (x, y) holds the outcomes
 of both. A group's entry is built from the entries of its steps, so Python evaluates only single
 steps, and still runs the first step only once for each x.
+
+Each value of a variable has a small integer, its *id*, and a `BitLayout` says which bits of a
+packed state hold each variable's id. A *guard* is a cheap test that can rule a step out, and a
+*law* is an invariant. A `Block` is an array of 64-bit words in raw memory, which Python accesses by
+its `view` and compiled code by its `address`. `machine` has the compiled loops as methods.
+
+A slot of a table holds a key and then one word, the *entry*. From its high bits to its low bits, an
+entry has the function's number plus 1, the number of its outcomes, and the index of the first of
+them in a separate array. A loop that stops early leaves at `k.NEXT` the index at which to go on.
 """
 
 from array import array
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import Protocol
+from typing import NamedTuple, Protocol
 from zlib import crc32
 
 from malachi_model.checker.search.breadth_first import Search
@@ -42,14 +51,16 @@ class RuleEvaluator:
     """Runs the steps' rules and guards in Python when the compiled search misses its cache."""
 
     def __init__(self, begun: Search, layout: BitLayout) -> None:
+        """`begun` is the plain search that ran so far. Its cached outcomes are taken over."""
         self.tables: Tables = begun.tables
         self.layout = layout
         self._fresh: list[tuple[int, Row, tuple[Update, ...]]] = []
         """The rule calls of the current batch, kept in case they have to be packed again."""
+        # The plain search caches None for a disabled step, and otherwise (step, outcomes).
         self._known = {
-            (look.step, ids_of(key, look.reads)): entry[1] if entry else ()
-            for look in begun.successors.looks
-            for key, entry in look.table.items()
+            (step_cache.step, ids_of(key, step_cache.reads)): entry[1] if entry else ()
+            for step_cache in begun.successors.looks
+            for key, entry in step_cache.table.items()
         }
         """Outcomes that Python has computed, but that the compiled search has not cached yet.
 
@@ -60,7 +71,9 @@ class RuleEvaluator:
         self.calls = array("q")
         """The rule calls recorded so far: for each, the step's index and the value ids read."""
         self._results = array("q")
+        """The value ids that recorded calls have written since the last call of `checksum`."""
         self._sum = 0
+        """The checksum of all earlier results."""
 
     @property
     def reads(self) -> list[Row]:
@@ -74,21 +87,22 @@ class RuleEvaluator:
         A guard gives one dummy outcome if it holds, and none otherwise.
         """
         # The guards are numbered after the steps, in the same order.
-        is_guard, function = divmod(function, len(self._fields))
-        ids = ids_in_fields(words, self._fields[function])
+        is_guard, step = divmod(function, len(self._fields))
+        ids = ids_in_fields(words, self._fields[step])
         if is_guard:
-            return NOTHING if self.tables.is_disabled(function, ids) else [0] * (len(words) + 1)
-        changes = self._known.pop((function, ids), None)
+            return NOTHING if self.tables.is_disabled(step, ids) else [0] * (len(words) + 1)
+        changes = self._known.pop((step, ids), None)
         if changes is None:
             if self.is_recording:
-                changes = self._run_and_record(function, ids)
+                changes = self._run_and_record(step, ids)
             else:
-                changes = self.tables.run_step(function, ids, is_open=True)
-        self._fresh.append((function, ids, changes))
+                # A step is asked for only where its guard holds, so `is_open` skips the guard.
+                changes = self.tables.run_step(step, ids, is_open=True)
+        self._fresh.append((step, ids, changes))
         records: Records = []
         for change in changes:
             records += self._layout.pack_ids(change.positions, change.ids)
-            records.append(function)
+            records.append(step)
         return records
 
     @property
@@ -99,6 +113,7 @@ class RuleEvaluator:
     @layout.setter
     def layout(self, layout: BitLayout) -> None:
         self._layout = layout
+        # For each step, the bit fields of the variables that it reads.
         self._fields = [layout.fields(reads) for reads in self.tables.step_reads]
 
     def _run_and_record(self, step: int, ids: Row) -> tuple[Update, ...]:
@@ -122,7 +137,9 @@ class RuleEvaluator:
         Return False if a call refers to a value that does not exist, which means that the rules
         differ.
         """
-        values, self.is_recording = self.tables.values, True
+        self.is_recording = True
+        values = self.tables.values
+        # In `calls`, each call is a step's index, followed by the id of each value that it reads.
         position = 0
         while position < len(calls):
             step = calls[position]
@@ -164,13 +181,15 @@ class PredicateEvaluator:
         Each group needs only one cache look-up.
         """
         self.reads = [*by_parts, *(goal.parts for goal in judges.goals)]
+        """The variables that each group of invariants reads, followed by those of each goal."""
         self.broken: set[int] = set()
+        """The indices, in `judges.laws`, of the invariants that some state has violated."""
         self.set_layout(layout)
 
     def set_layout(self, layout: BitLayout) -> None:
         """Switch to a new bit layout of the packed states."""
         self._fields = [layout.fields(parts) for parts in self.reads]
-        self._outcome = [0] * (layout.words + 1)
+        self._dummy_outcome = [0] * (layout.words + 1)
 
     def evaluate(self, function: int, words: Words) -> Records:
         """Evaluate the invariant group or goal number `function` on a state, and record the result.
@@ -179,25 +198,30 @@ class PredicateEvaluator:
         none. Nothing is evaluated twice on the same values.
         """
         ids = ids_in_fields(words, self._fields[function])
-        key, goal, found = key_of(ids), function - len(self.laws), NOTHING
+        # A predicate's `asked` has the keys on which the plain search has evaluated it, and its
+        # `kinds` counts the distinct inputs for the report.
+        key = key_of(ids)
         # The groups of invariants have the first numbers, and the goals follow.
-        if goal < 0:
+        if function < len(self.laws):
+            found = NOTHING
             for index in self.laws[function]:
                 law = self.judges.laws[index]
+                # An invariant held on each key in `asked`, or the plain search would have ended.
                 if key not in law.asked:
                     law.kinds += 1
                     if not law.ask(ids):
                         self.broken.add(index)
-                        found = self._outcome
+                        found = self._dummy_outcome
             return found
+        goal = function - len(self.laws)
         predicate = self.judges.goals[goal]
         if key in predicate.asked:
-            return self._outcome if key in predicate.met else NOTHING
+            return self._dummy_outcome if key in predicate.met else NOTHING
         predicate.kinds += 1
         if not predicate.ask(ids):
             return NOTHING
         self.judges.mark_reached(goal)
-        return self._outcome
+        return self._dummy_outcome
 
     def finish_batch(self) -> bool:
         """Return True: predicates create no new values, so the bit layout stays wide enough."""
@@ -247,21 +271,27 @@ class ResultCache:
         self.machine = machine
         self.layout = layout
         self.reads = [tuple(parts) for parts in reads]
+        """For each step or predicate, the state variables that it reads."""
         self.active = list(range(len(reads)))
+        """The numbers of the steps or predicates that the compiled loops are to look up."""
         self.most = [0] * len(reads)
         """For each step or predicate, the most outcomes that it has had in any one state."""
         self.evaluator = evaluator
         self._count = 0
+        """The number of keys in the table."""
         self._outcome_count = 0
         self._bits = FIRST_BITS
+        """The table has 2**_bits slots."""
         self._outcomes = Block(1 << 12)
         self._slots = Block(slot_words(layout.words) << self._bits)
         self._active = Block(len(reads))
+        """A copy of `active` that compiled code can read."""
         self._write_masks()
 
     def _write_masks(self) -> None:
         """Build the masks of the bits that each step or predicate reads, and a new key buffer."""
         words = self.layout.words
+        # Each new key is listed as the function's number, the address of its slot, and a state.
         self._keys = Block(MOST_KEYS * (words + 2))
         self._masks = Block(len(self.reads) * words)
         for function, parts in enumerate(self.reads):
@@ -275,6 +305,7 @@ class ResultCache:
         view[k.MASKS], view[k.OUTCOMES] = self._masks.address, self._outcomes.address
         view[k.TABLE], view[k.TABLE_SHIFT] = self._slots.address, HASH_BITS - self._bits
         view[k.TABLE_LAST], view[k.KEYS] = size - 1, self._keys.address
+        # This is how many more keys the table may take before it has to grow.
         view[k.TABLE_LIMIT] = int(FULL * size) - self._count
 
     def fill_misses(self, context: Block) -> None:
@@ -287,6 +318,7 @@ class ResultCache:
         while start < view[k.MISS_COUNT]:
             self.attach(context)
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = start, 0, MOST_KEYS
+            # This reserves a slot for each distinct key among the misses, and lists it in `_keys`.
             self.machine.reserve_misses(context.address)
             start = view[k.NEXT]
             self.evaluate_keys(view[k.KEY_COUNT])
@@ -308,30 +340,33 @@ class ResultCache:
     def evaluate_keys(self, count: int) -> None:
         """Evaluate and cache `count` new keys. Raises LayoutFullError if a value id is too wide."""
         words, stride = self.layout.words, self.layout.words + 2
-        flat, evaluate = self._keys.view[: count * stride].tolist(), self.evaluator.evaluate
-        new_outcomes, entries, start, most = list[int](), [], self._outcome_count, self.most
+        key_words, evaluate = self._keys.view[: count * stride].tolist(), self.evaluator.evaluate
+        new_outcomes: Records = []
+        entries = []
+        next_outcome, most = self._outcome_count, self.most
         # Each key has the function's number, the address of its reserved slot, and a state.
-        for offset in range(0, len(flat), stride):
-            function = flat[offset]
-            records = evaluate(function, flat[offset + 2 : offset + stride])
+        for offset in range(0, len(key_words), stride):
+            function = key_words[offset]
+            records = evaluate(function, key_words[offset + 2 : offset + stride])
             entry = (function + 1) << k.FUNCTION_SHIFT
             if records:
                 new_outcomes += records
-                outcomes = len(records) // (words + 1)
-                most[function] = max(most[function], outcomes)
-                entry |= (outcomes << k.COUNT_SHIFT) | start
-                start += outcomes
+                outcome_count = len(records) // (words + 1)
+                most[function] = max(most[function], outcome_count)
+                entry |= (outcome_count << k.COUNT_SHIFT) | next_outcome
+                next_outcome += outcome_count
             entries.append(entry)
         if not self.evaluator.finish_batch():
-            # An id that is too wide may not even fit into a word.
+            # Nothing is stored, because an id that overflows its field has spoilt its outcome.
             raise LayoutFullError
         self._append_outcomes(array("Q", new_outcomes))
         self._count += count
-        if start > k.START_MASK - k.COUNT_MASK or max(most) > k.COUNT_MASK:
+        # An entry has only so many bits for the index and for the number of the outcomes.
+        if next_outcome > k.START_MASK - k.COUNT_MASK or max(most) > k.COUNT_MASK:
             raise ModelError("the steps of the model have more outcomes than the cache can hold")
         # Fill the reserved slots. A slot's entry comes after the `words` words of its key.
         slots, base = self._slots.view, self._slots.address - words * WORD
-        for slot, entry in zip(flat[1::stride], entries, strict=True):
+        for slot, entry in zip(key_words[1::stride], entries, strict=True):
             slots[(slot - base) // WORD] = entry
 
     def _append_outcomes(self, outcomes: "array[int]") -> None:
@@ -361,19 +396,26 @@ class ResultCache:
     def change_layout(self, machine: Kernels, layout: BitLayout, context: Block) -> None:
         """Convert the table to a new bit layout of states, dropping keys with no result yet."""
         old, size = self.layout, 1 << self._bits
-        slots, stride = slot_words(layout.words), slot_words(old.words)
+        new_slot_words, old_slot_words = slot_words(layout.words), slot_words(old.words)
+        # A slot and an outcome are both a packed state and one more word, so one repacking serves
+        # both. `repack` takes the source's address, record size and count, and then the target's
+        # address and record size.
         repacking = Repacking(fields_between(old, layout, extra_words=1))
-        copied = Block(slots << self._bits)
+        repacked_slots = Block(new_slot_words << self._bits)
         repacking.repack(
-            machine, context, (self._slots.address, stride, size), (copied.address, slots)
+            machine,
+            context,
+            (self._slots.address, old_slot_words, size),
+            (repacked_slots.address, new_slot_words),
         )
         outcomes = Block(max(1, self._outcome_count) * 2 * (layout.words + 1))
         source = (self._outcomes.address, old.words + 1, self._outcome_count)
         repacking.repack(machine, context, source, (outcomes.address, layout.words + 1))
         self.machine, self.layout, self._outcomes = machine, layout, outcomes
-        self._slots = Block(slots << self._bits)
+        self._slots = Block(new_slot_words << self._bits)
         self._write_masks()
-        self._rehash(context, copied, size)
+        # The keys have other bits now, and so other hashes.
+        self._rehash(context, repacked_slots, size)
 
 
 SAMPLE = 400
@@ -390,6 +432,14 @@ Group = tuple[tuple[int, ...], tuple[int, ...]]
 
 The first has the state variables that the steps read, and the second has the steps.
 """
+
+
+class _Cluster(NamedTuple):
+    """A group of steps while the groups are being chosen."""
+
+    parts: frozenset[int]
+    """The state variables that any of the steps reads."""
+    steps: tuple[int, ...]
 
 
 def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
@@ -414,46 +464,53 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
             counts[parts] = len(set(map(mask.__and__, sample)))
         return counts[parts]
 
-    groups = _merge_subsets([(frozenset(parts), (step,)) for step, parts in enumerate(reads)])
+    def merge_cost(left: _Cluster, right: _Cluster) -> int:
+        """Return how many more keys the union of two groups has than the two have together."""
+        return key_count(left.parts | right.parts) - key_count(left.parts) - key_count(right.parts)
+
+    groups = _merge_subsets(
+        [_Cluster(frozenset(parts), (step,)) for step, parts in enumerate(reads)]
+    )
     if len(sample) < SAMPLE:
+        # The sample is too small to estimate the cost of any further merge.
         return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
-    # The cost of merging two groups that share a variable is the number of keys that it adds.
+    # Only groups that share a variable are candidates for a merge.
     costs = {
-        (left, right): key_count(left[0] | right[0]) - key_count(left[0]) - key_count(right[0])
+        (left, right): merge_cost(left, right)
         for index, left in enumerate(groups)
         for right in groups[:index]
-        if left[0] & right[0]
+        if left.parts & right.parts
     }
     while costs:
-        pair = min(costs, key=lambda pair: (costs[pair], pair[0][1], pair[1][1]))
+        # Take the cheapest pair. The numbers of the steps break ties.
+        pair = min(costs, key=lambda pair: (costs[pair], pair[0].steps, pair[1].steps))
         del costs[pair]
-        parts = pair[0][0] | pair[1][0]
-        if key_count(parts) > MOST_SAMPLED_KEYS:
+        left, right = pair
+        merged = _Cluster(left.parts | right.parts, tuple(sorted(left.steps + right.steps)))
+        if key_count(merged.parts) > MOST_SAMPLED_KEYS:
             continue
-        merged = parts, tuple(sorted(pair[0][1] + pair[1][1]))
+        # Replace the two groups by the merged one, in the list and among the candidates.
         groups = [group for group in groups if group not in pair]
         costs = {other: cost for other, cost in costs.items() if not set(other) & set(pair)}
-        for group in (each for each in groups if each[0] & parts):
-            costs[merged, group] = (
-                key_count(parts | group[0]) - key_count(parts) - key_count(group[0])
-            )
+        for group in groups:
+            if group.parts & merged.parts:
+                costs[merged, group] = merge_cost(merged, group)
         groups.append(merged)
     return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
 
 
-def _merge_subsets(
-    groups: list[tuple[frozenset[int], tuple[int, ...]]],
-) -> list[tuple[frozenset[int], tuple[int, ...]]]:
+def _merge_subsets(groups: list[_Cluster]) -> list[_Cluster]:
     """Merge each group of steps into a group that reads at least the same variables, if any."""
-    hosts: list[tuple[frozenset[int], tuple[int, ...]]] = []
-    for parts, steps in sorted(groups, key=lambda group: (-len(group[0]), group[1])):
-        for index, (host, carried) in enumerate(hosts):
-            if parts <= host:
-                hosts[index] = host, carried + steps
+    hosts: list[_Cluster] = []
+    # The groups that read the most variables come first, so that a group's host is already there.
+    for group in sorted(groups, key=lambda group: (-len(group.parts), group.steps)):
+        for index, host in enumerate(hosts):
+            if group.parts <= host.parts:
+                hosts[index] = _Cluster(host.parts, host.steps + group.steps)
                 break
         else:
-            hosts.append((parts, steps))
-    return [(parts, tuple(sorted(steps))) for parts, steps in hosts]
+            hosts.append(group)
+    return [_Cluster(host.parts, tuple(sorted(host.steps))) for host in hosts]
 
 
 class GroupedCache(ResultCache):
@@ -464,7 +521,9 @@ class GroupedCache(ResultCache):
 
     def __init__(self, steps: ResultCache, groups: Sequence[Group]) -> None:
         self._steps = steps
+        """The cache of single steps and their guards."""
         self._context = Block(k.CONTEXT_WORDS)
+        """A separate argument array, so that filling this cache leaves the caller's unchanged."""
         # Build the table that `k.MEMBERS` describes: each group's offset and size, then the steps.
         members = [steps for _, steps in groups]
         self._members = Block(2 * len(groups) + sum(map(len, members)))
@@ -473,17 +532,20 @@ class GroupedCache(ResultCache):
         spans = [each for first, steps in paired for each in (first, len(steps))]
         self._members.put(0, [*spans, *(step for steps in members for step in steps)])
         self._most = Block(len(groups))
+        """For each group, the most outcomes that it has had in one state. Compiled code sets it."""
         super().__init__(
             steps.machine, steps.layout, [parts for parts, _ in groups], steps.evaluator
         )
 
     def evaluate_keys(self, count: int) -> None:
         """Compute the missing entries of single steps, then combine them into group entries."""
-        view, guards = self._context.view, len(self._steps.reads) // 2
-        view[k.IN], view[k.IN_COUNT], view[k.GUARDS] = self._keys.address, count, guards
+        view = self._context.view
+        # The cache of single steps numbers all steps first, and then one guard for each step.
+        first_guard = len(self._steps.reads) // 2
+        view[k.IN], view[k.IN_COUNT], view[k.GUARDS] = self._keys.address, count, first_guard
         view[k.MEMBERS], view[k.MOST] = self._members.address, self._most.address
         # The guards come first, so that a step is run only where its guard holds.
-        self._evaluate_steps(count, guards)
+        self._evaluate_steps(count, first_guard)
         self._evaluate_steps(count, 0)
         self._compose_entries(count)
         self._count += count
@@ -504,6 +566,7 @@ class GroupedCache(ResultCache):
         while view[k.NEXT] < count:
             steps.attach(self._context)
             view[k.FIRST], view[k.KEY_COUNT], view[k.KEY_ROOM] = view[k.NEXT], 0, MOST_KEYS
+            # This lists the keys that the cache of single steps lacks, as far as there is room.
             self.machine.list_step_keys(self._context.address)
             if view[k.NEXT] == view[k.FIRST]:
                 # Not even the keys of one group fitted.

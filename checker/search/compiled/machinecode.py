@@ -2,6 +2,9 @@
 
 A cache file is named by a hash of all that the code depends on: the source of the kernels and of
 their compiler, llvmlite, Python and the processor. Code with another hash is never read.
+
+The *kernels* are the search's inner loops. They are written in Python, in `kernels.py`, and are
+compiled once for each size of a packed state. `words` is that size, in 64-bit words.
 """
 
 import ctypes
@@ -39,16 +42,22 @@ class Kernels:
     """
 
     def __init__(self, code: bytes) -> None:
+        """Load `code`, an object file with the compiled kernels, into this process."""
         target = llvm.Target.from_default_triple().create_target_machine()
+        # LLVM's engine can only be created with a module, so it gets an empty one. That module is
+        # removed again, because compiling even an empty module would load 5 MB of the compiler.
         empty = llvm.parse_assembly("")
         self._engine = llvm.create_mcjit_compiler(empty, target)
-        self._engine.remove_module(empty)  # to compile it would load 5 MB of the compiler
+        self._engine.remove_module(empty)
         self._engine.add_object_file(llvm.ObjectFileRef.from_data(code))
         self._engine.finalize_object()
 
     def __getattr__(self, name: str) -> Kernel:
         """Return the compiled kernel of this name, and cache it as an attribute."""
-        address = not name.startswith("_") and self._engine.get_function_address(f"kernel.{name}")
+        if name.startswith("_"):
+            # No kernel has such a name, and looking up a missing `_engine` would recurse.
+            raise AttributeError(name)
+        address = self._engine.get_function_address(f"kernel.{name}")
         if not address:
             raise AttributeError(name)
         kernel: Kernel = ctypes.CFUNCTYPE(None, ctypes.c_int64)(address)
@@ -72,7 +81,8 @@ def load_kernels(words: int, warn: Callable[[str], None] | None = None) -> Kerne
 def slot_words(words: int) -> int:
     """Return the size of a result cache slot in 64-bit words, given the size of a state.
 
-    It is the size of a state plus one, rounded up to a power of two.
+    A slot holds a key as large as a state, and one more word for the result. That size is rounded
+    up to a power of two: for example, states of 2 or 3 words need slots of 4.
     """
     return 1 << words.bit_length()
 
@@ -108,6 +118,7 @@ def compile_kernels(words: int) -> bytes:
             f" {COMPILER_BYTES >> 20:,} MB"
         )
     kernels = kernels_module(words)
+    # `CALLED` lists the functions that Python calls. All others are inlined into them.
     called = (each.__name__ for each in kernels.CALLED)
     return compile_to_object(KERNELS.read_text("utf-8"), vars(kernels), called)
 

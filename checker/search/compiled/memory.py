@@ -34,6 +34,7 @@ PORTION = 4 << 20
 HUGE = 2 << 20
 """The size of a huge memory page, in bytes. Larger allocations ask for huge pages."""
 STATM = Path("/proc/self/statm")
+"""Linux's memory statistics of this process. The first two are its mapped and resident pages."""
 RUSAGE_WORDS, FOOTPRINT = 12, 9
 """The size of macOS's `rusage_info_v0` in words, and the index of `ri_phys_footprint` in it."""
 
@@ -85,30 +86,33 @@ class Block:
     """
 
     def __init__(self, words: int, path: Path | None = None) -> None:
+        """Map room for `words` words: in a new file at `path` if that is given, or else in RAM."""
         self.words = words
         self._file: int | None = None
+        """The descriptor of the backing file, or None if the array is in RAM only."""
         self._reserved = 0
         """The number of bytes of the backing file that are allocated on the disk."""
         if path is not None:
             self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
             weakref.finalize(self, os.close, self._file)
-            path.unlink()  # gone with the process, however that ends
+            # Without a name, the file disappears when the process ends, even if it is killed.
+            path.unlink()
         self._use_mapping(self._map_memory(words))
 
     def _map_memory(self, words: int) -> mmap.mmap:
         """Map room for `words` 64-bit words: in the array's file if it has one, or else in RAM."""
         size = bytes_to_map(words)
-        if self._file is not None:
-            if os.fstat(self._file).st_size < size:
-                os.ftruncate(self._file, size)
-            return map_or_raise(size, lambda: mmap.mmap(self._file or 0, size))
+        if (file := self._file) is not None:
+            if os.fstat(file).st_size < size:
+                os.ftruncate(file, size)
+            return map_or_raise(size, lambda: mmap.mmap(file, size))
         return map_or_raise(size, lambda: mmap.mmap(-1, size, flags=ANONYMOUS))
 
     def _use_mapping(self, mapped: mmap.mmap) -> None:
         """Make `mapped` the array's memory: set `view` and `address`, and ask for huge pages."""
         self._map = mapped
         if self._file is None and len(mapped) > HUGE and hasattr(mmap, "MADV_HUGEPAGE"):
-            with suppress(OSError):  # a kernel may be built without them
+            with suppress(OSError):  # the operating system may have no huge pages
                 mapped.madvise(mmap.MADV_HUGEPAGE)
         self.view = memoryview(mapped).cast("Q")
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
@@ -134,6 +138,7 @@ class Block:
     def _grow_to(self, words: int) -> None:
         """Enlarge the array to `words` 64-bit words, and keep its contents."""
         if self._file is not None:
+            # The contents are in the file, so a larger mapping of that file has them too.
             self._use_mapping(self._map_memory(words))
         elif sys.platform == "linux":
             size = bytes_to_map(words)
@@ -157,6 +162,7 @@ class Block:
 
     def clear(self, words: int) -> None:
         """Set the first `words` elements of the array to zero."""
+        # Work in portions, so that a file-backed array never has to be in RAM as a whole.
         for start in range(0, words * WORD, PORTION):
             ctypes.memset(self.address + start, 0, min(PORTION, words * WORD - start))
             self.release_ram()
@@ -168,10 +174,12 @@ class Block:
         is full; this array is then still intact.
         """
         copy = Block(self.words, path)
+        # Reserve the disk space first, so that a full disk is noticed before anything is moved.
         copy.ensure_size(words)
         for start in range(0, words * WORD, PORTION):
             size = min(PORTION, words * WORD - start)
             ctypes.memmove(copy.address + start, self.address + start, size)
+            # Free the RAM of both copies of this portion.
             copy.release_ram()
             self._map.madvise(mmap.MADV_DONTNEED, start, size)
         return copy
@@ -218,15 +226,15 @@ def map_or_raise(size: int, call: Callable[[], Mapped]) -> Mapped:
 
 def ulimit_hint() -> str:
     """Return a suffix for an out-of-memory message that names the `ulimit -v` limit, if any."""
-    most = resource.getrlimit(resource.RLIMIT_AS)[0]
+    most, _hard_limit = resource.getrlimit(resource.RLIMIT_AS)
     return "" if most == resource.RLIM_INFINITY else f" more: ulimit -v allows {most >> 20:,} MB"
 
 
 def address_space_left() -> int:
     """Return how many more bytes `ulimit -v` lets this process map, as far as that is known."""
-    most = resource.getrlimit(resource.RLIMIT_AS)[0]
+    most, _hard_limit = resource.getrlimit(resource.RLIMIT_AS)
     if most == resource.RLIM_INFINITY:
-        return FULL_WORD
+        return FULL_WORD  # the largest 64-bit number stands for "no limit"
     try:
         with STATM.open(encoding="ascii") as file:
             return most - int(file.read().split()[0]) * mmap.PAGESIZE
@@ -242,6 +250,8 @@ def resident_bytes() -> int:
     """
     with suppress(OSError), STATM.open(encoding="ascii") as file:
         return int(file.read().split()[1]) * mmap.PAGESIZE
+    # macOS has no such file. Its `proc_pid_rusage` fills `words` with the structure of version 0,
+    # and returns 0 on success.
     words, call = (ctypes.c_uint64 * RUSAGE_WORDS)(), getattr(_libc(), "proc_pid_rusage", None)
     if call is not None and call(os.getpid(), 0, words) == 0:
         return int(words[FOOTPRINT])

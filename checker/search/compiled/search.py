@@ -17,6 +17,17 @@ does not depend on the number of threads, so counts and traces do not either.
 
 To save memory, a state has no pointer to its parent. A counterexample is rebuilt afterwards, by
 finding the predecessors of the violating states layer by layer (`counterexample_of`).
+
+The code uses these names:
+
+- `begun` is the plain search. Its `tables` give each value of a variable an integer id and run the
+  rules, and its `judges` evaluate the invariants (*laws*) and goals. `tables.breaches` lists the
+  violations of step invariants.
+- `machine` has the kernels as methods. A kernel takes the address of an array of arguments (its
+  `context`), which Python fills through a `view`, at indices such as `k.FIRST`.
+- A `Block` is an array of 64-bit words in raw memory. Each half has its own `Buffers`, which hold a
+  `context`, and the successors and misses that a kernel lists.
+- `firsts` and `ends` delimit a range of states, with one index for each half.
 """
 
 from array import array
@@ -24,6 +35,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from itertools import chain, pairwise, starmap
+from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.checkpoints import Frontier, Keeper
@@ -80,6 +92,14 @@ Bounds = tuple[int, ...]
 """A position in the visited set: one index for each of its two arrays of states."""
 
 
+class _Size(NamedTuple):
+    """The size that a search had at some time."""
+
+    states: int
+    value_counts: list[int]
+    """For each state variable, the number of its distinct values."""
+
+
 class Compiled:
     """A running breadth-first search whose inner loops are machine code."""
 
@@ -105,34 +125,42 @@ class Compiled:
         """The numbers of look-ups and of misses in the cache of the steps' outcomes."""
         self._warn = warn
         self._transitions = begun.transitions
+        """The transitions so far, apart from those that the kernels have counted in `buffers`."""
         self._pool = ThreadPoolExecutor(1) if workers > 1 else None
+        """The second thread, or None if the search has only one."""
+        # Ids are given out in order, so a variable's highest id tells how many values it had.
         early_states = begun.rows[: max(1, len(begun.rows) // GROWTH_WINDOW)]
-        self._growth_history = [
-            (len(early_states), [max(ids) + 1 for ids in zip(*early_states, strict=True)])
-        ]
-        """The history of the search's growth, to guess which state variables need more bits.
-
-        Each pair has the number of states at some time, and each variable's number of values then.
-        """
+        early_counts = [max(ids) + 1 for ids in zip(*early_states, strict=True)]
+        self._growth_history = [_Size(len(early_states), early_counts)]
+        """Earlier sizes of the search, oldest first, to guess which variables need more bits."""
         self.layout = self._new_layout(k.WORDS, len(begun.rows))
         self.machine = load_kernels(self.layout.words, warn)
+        # Steps with similar inputs share one look-up. `_regroup` later improves the groups, with a
+        # sample of states.
         groups = group_steps(self.tables.step_reads, ())
         self._is_regrouped = False
         self._rules = RuleEvaluator(begun, self.layout)
         self.predicates = PredicateEvaluator(self.judges, self.layout)
         single_steps = ResultCache(self.machine, self.layout, self._rules.reads, self._rules)
         self.steps = GroupedCache(single_steps, groups)
+        """The cache of the steps' outcomes."""
         self.predicate_cache = ResultCache(
             self.machine, self.layout, self.predicates.reads, self.predicates
         )
         self._room = ROOM
         """How many states, or cache misses, fit into each buffer of a thread."""
         self._keeper: Keeper | None = None
+        """Writes the checkpoints; None if they are off."""
         self._budget = budget
         self.is_torn = False
         """Whether repacking the states in a wider layout failed midway, so the data is unusable."""
         self._skipped = Block(2 * len(self.tables.step_reads))
-        # Skipping relies on the step that reached a state, which a renaming would falsify.
+        """For each step, a mask of two words: the steps after which its successors can be skipped.
+
+        Another order of the same steps reaches those successors, as the module `arrivals` explains.
+        """
+        # Skipping relies on the step that reached a state. Symmetry reduction renames the state
+        # afterwards, so that step would be wrong, and the masks stay empty.
         if not begun.is_reduced:
             self._skipped.put(0, skip_masks(self.tables.step_reads, self.tables.step_writes))
         self._allocate(0)
@@ -162,6 +190,7 @@ class Compiled:
 
         `goes_on` means that the search resumes from a checkpoint, in the middle of a layer.
         """
+        # `_check_last_layer` returns True, and `_expand_layer` False, if the search has to end.
         if goes_on and not self._expand_layer():
             return
         while not self._check_last_layer() and not self.tables.breaches:
@@ -194,7 +223,8 @@ class Compiled:
             self.bounds.append(self.half_sizes())
             # The 1 after each state's ids becomes the bit that marks a packed state as present.
             flat = array("q", chain.from_iterable((*row, 1) for row in begun.rows[start:end]))
-            source = (flat.buffer_info()[0], stride, end - start)
+            address, _ = flat.buffer_info()
+            source = (address, stride, end - start)
             repack_into_halves(self.machine, self.partitions, self.buffers[0], repacking, source)
 
     def half_sizes(self) -> Bounds:
@@ -235,19 +265,22 @@ class Compiled:
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check invariants and goals on these states, and return whether an invariant is broken."""
         self.judges.stop_costly_counts()
-        laws = len(self.predicates.laws)
+        # In the cache, the groups of invariants have the first numbers, and the goals follow.
+        first_goal = len(self.predicates.laws)
         while firsts != ends:
-            goals = [laws + goal for goal in self.judges.open_goals()]
-            self.predicate_cache.active = [*range(laws), *goals]
+            goals = [first_goal + goal for goal in self.judges.open_goals()]
+            self.predicate_cache.active = [*range(first_goal), *goals]
             firsts = self.run_kernel(self.predicate_cache, self.machine.check_states, firsts, ends)
-            for each in self.buffers:
-                self.predicate_cache.fill_misses(each.context)
-                self.predicate_cache.tally_misses(each.context)
+            # The kernel has counted the states with cached results. Evaluate and count the others.
+            for buffers in self.buffers:
+                self.predicate_cache.fill_misses(buffers.context)
+                self.predicate_cache.tally_misses(buffers.context)
             self.judges.add_counts(
-                lambda goal: sum(each.count_of(laws + goal) for each in self.buffers)
+                lambda goal: sum(buffers.count_of(first_goal + goal) for buffers in self.buffers)
             )
         broken = sorted(self.predicates.broken)
-        # The values would be the first violating states, which `counterexample_of` finds later.
+        # `violations` maps each violated invariant to its first violating state. Here 0 is only a
+        # placeholder for that state, because `counterexample_of` looks for it later.
         self.judges.violations = {self.judges.law_places[index]: 0 for index in broken}
         return bool(broken)
 
@@ -262,13 +295,15 @@ class Compiled:
         """Run a compiled loop on the next batch of states in each half of the visited set.
 
         The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
-        batches begin.
+        batches begin. `lookups` is the cache that the loop reads. `prepare` may set further
+        arguments: it is called with the number of each half and with that half's argument array.
         """
         # Only the loop that expands stops by itself when a buffer is full. Any other gets so few
         # states that even a miss for every look-up fits.
         stops_when_full = kernel == self._expand
         most = CHUNK if stops_when_full else min(CHUNK, self._room // (len(lookups.active) + 1))
         self._budget.release_if_full(self.partitions)
+        # No state has more successors than this, as far as the cache knows.
         margin = sum(lookups.most)
         if margin > self._room:
             raise ModelError(
@@ -291,7 +326,9 @@ class Compiled:
 
     def _regroup(self) -> None:
         """Regroup the steps to share more cache look-ups, if the layer is big enough to sample."""
-        first, end, parts = self.bounds[-1][0], self._ends[0], range(len(self.tables.names))
+        # The sample is spread evenly over the current layer's states in half 0.
+        first, end = self.bounds[-1][0], self._ends[0]
+        parts = range(len(self.tables.names))
         if end - first < SAMPLE:
             return
         indices, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
@@ -299,7 +336,9 @@ class Compiled:
             ids_in_fields(self.partitions[0].state_at(index), fields) for index in indices[:SAMPLE]
         ]
         self.steps = self.steps.regrouped(group_steps(self.tables.step_reads, sample))
-        self.uncached_depth, self._is_regrouped = len(self.bounds), True
+        # The new cache is empty, so it lacks the outcomes for all layers so far.
+        self.uncached_depth = len(self.bounds)
+        self._is_regrouped = True
 
     def _expand_layer(self) -> bool:
         """Generate the successors of the current layer; return False if the search had to stop."""
@@ -325,11 +364,16 @@ class Compiled:
                 self._stop_exhausted(error)
                 return self._end_unfinished()
         self.bounds.append(self._ends)
-        self._growth_history.append((self.states, [len(values) for values in self.tables.values]))
+        value_counts = [len(values) for values in self.tables.values]
+        self._growth_history.append(_Size(self.states, value_counts))
         return True
 
     def _run_round(self, transitions_before: int) -> None:
-        """Expand one batch of states; if new values do not fit, widen the layout for a retry."""
+        """Expand one batch of states; if new values do not fit, widen the layout for a retry.
+
+        `transitions_before` is the count of transitions before this round. A retry counts the
+        round's transitions again, so the count is then set back.
+        """
         nexts = self.run_kernel(self.steps, self._expand, self._firsts, self._ends)
         self._lookups += (sum(nexts) - sum(self._firsts)) * len(self.steps.active)
         self._misses += sum(each.context.view[k.MISS_COUNT] for each in self.buffers)
@@ -391,6 +435,7 @@ class Compiled:
         """
         fits, halves = True, list(range(PARTITIONS))
         self._make_room()
+        # The second thread, if there is one, stores successors while this thread runs the rules.
         tasks = (
             [self._pool.submit(self._store_new, number) for number in halves] if self._pool else []
         )
@@ -403,7 +448,8 @@ class Compiled:
             # The other thread must not go on writing while the error is handled.
             wait([task for task in tasks if not task.cancel()])
             raise
-        # Take over each half that the other thread has not begun, starting from the far end.
+        # Take over each half that the other thread has not begun, which is when `cancel` succeeds.
+        # That thread begins with the first half, so this one begins with the last.
         for number in reversed(halves):
             if not tasks or tasks[number].cancel():
                 self._store_new(number)
@@ -417,28 +463,34 @@ class Compiled:
         They must not move meanwhile, because the states of cache misses are read from them.
         """
         for number, partition in enumerate(self.partitions):
-            partition.make_room(sum(each.successors_for(number)[1] for each in self.buffers))
+            buffered = (each.successors_for(number) for each in self.buffers)
+            partition.make_room(sum(count for _address, count in buffered))
+        # The arrays may have moved just now, so give the kernels their new addresses.
         for partition, each in zip(self.partitions, self.buffers, strict=True):
             each.context.view[k.ROWS] = partition.address
 
     def _finish_round(self) -> None:
         """Generate the successors that were skipped at cache misses, and store the new ones."""
-        done = [0] * PARTITIONS
-        counts = [buffers.context.view[k.MISS_COUNT] for buffers in self.buffers]
+        misses_done = [0] * PARTITIONS
+        miss_counts = [buffers.context.view[k.MISS_COUNT] for buffers in self.buffers]
         # The buffers may not hold all of these successors at once, so this can take several passes.
-        while done != counts:
-            for partition, start, buffers in zip(self.partitions, done, self.buffers, strict=True):
+        while misses_done != miss_counts:
+            for partition, start, buffers in zip(
+                self.partitions, misses_done, self.buffers, strict=True
+            ):
                 view = buffers.context.view
                 self.steps.attach(buffers.context)
+                # Empty the successor buffers for both halves, but keep the list of misses.
                 view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = 0
                 view[k.ROWS], view[k.FIRST] = partition.address, start
                 view[k.OUT_MARGIN] = sum(self.steps.most)
-            size = sum(counts) - sum(done)
+            misses_left = sum(miss_counts) - sum(misses_done)
             self._on_both_halves(
-                lambda number: self._expand_misses(self.buffers[number].context.address), size
+                lambda number: self._expand_misses(self.buffers[number].context.address),
+                misses_left,
             )
-            done = [buffers.context.view[k.NEXT] for buffers in self.buffers]
-            self._on_both_halves(self._store_new, size)
+            misses_done = [buffers.context.view[k.NEXT] for buffers in self.buffers]
+            self._on_both_halves(self._store_new, misses_left)
 
     def _store_new(self, number: int) -> None:
         """Add to half `number` of the visited set the buffered successors that it lacks."""
@@ -455,7 +507,10 @@ class Compiled:
             self._change_layout(self._new_layout(old.words, self.states))
             return self._repack_states(old, partitions, [*bounds, firsts, ends])
         except BaseException:
-            self.partitions, self.bounds, self.is_torn = partitions, bounds, True
+            # Restore the old visited set, so that the report can still count its states. It no
+            # longer matches the layout, so no checkpoint or trace may be made from it.
+            self.partitions, self.bounds = partitions, bounds
+            self.is_torn = True
             raise
 
     def _repack_states(
@@ -463,10 +518,11 @@ class Compiled:
     ) -> tuple[Bounds, Bounds]:
         """Copy all states from the old visited set to the new one, in the new bit layout.
 
-        `places` are the starts of the layers, and then the start and end of the states still to
-        expand. Returns the new positions of these last two.
+        `positions` has the starts of the layers, and then the start and end of the states still to
+        expand. The new starts of the layers are left in `bounds`, and the other two are returned.
         """
-        repacking, self.bounds = Repacking(fields_between(old, self.layout)), []
+        repacking = Repacking(fields_between(old, self.layout))
+        self.bounds = []
         # A state's hash changes with the layout, and so may its half. Copying one stretch after
         # another keeps the layers apart.
         for start, end in pairwise(
@@ -474,7 +530,8 @@ class Compiled:
         ):
             self.bounds.append(self.half_sizes())
             for partition, first, last in zip(partitions, start, end, strict=True):
-                source = (partition.address + first * old.words * 8, old.words, last - first)
+                # The source is given by its address, the words in each state, and its length.
+                source = (partition.address + first * old.words * WORD, old.words, last - first)
                 repack_into_halves(
                     self.machine, self.partitions, self.buffers[0], repacking, source
                 )
@@ -483,6 +540,7 @@ class Compiled:
 
     def _change_layout(self, layout: BitLayout) -> None:
         """Convert the result caches to another bit layout, and allocate a visited set for it."""
+        # `_allocate` replaces the buffers, so save the transitions that are counted in them.
         self._transitions = self.transitions
         if layout.words != self.layout.words:
             self.machine = load_kernels(layout.words, self._warn)
@@ -494,13 +552,13 @@ class Compiled:
 
     def _new_layout(self, words: int, states: int) -> BitLayout:
         """Return a bit layout of at least `words` words, with spare bits for growing variables."""
-        while (
-            len(self._growth_history) > 1 and self._growth_history[1][0] * GROWTH_WINDOW <= states
-        ):
-            del self._growth_history[0]
-        return layout_for(
-            [len(values) for values in self.tables.values], self._growth_history[0][1], words
-        )
+        # Growth is measured since the search had 1/GROWTH_WINDOW of its present `states`. Drop the
+        # records that are older than the last one from that time.
+        history = self._growth_history
+        while len(history) > 1 and history[1].states * GROWTH_WINDOW <= states:
+            del history[0]
+        value_counts = [len(values) for values in self.tables.values]
+        return layout_for(value_counts, history[0].value_counts, words)
 
     def close(self) -> None:
         """Shut down the second thread."""
@@ -509,7 +567,9 @@ class Compiled:
 
     def use_checkpoints(self, keeper: Keeper) -> None:
         """Make the search write checkpoints through `keeper` from now on."""
-        self._keeper, self._rules.is_recording = keeper, True
+        self._keeper = keeper
+        # A checkpoint has the rule calls, since repeating them gives each value its old id again.
+        self._rules.is_recording = True
 
     def _write_checkpoint(self) -> None:
         """Write the search's position, its visited states and its rule calls to the checkpoint."""
@@ -530,7 +590,12 @@ class Compiled:
         )
 
     def resume_from(self, frontier: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
-        """Restore the search from a checkpoint. Return False if the model no longer fits it."""
+        """Restore the search from a checkpoint. Return False if the model no longer fits it.
+
+        `frontier` is the position of the search, and `rows` has the packed states of each half.
+        `calls` has the recorded rule calls. They are repeated, so that each value gets its old id
+        again, and their results have to match the recorded checksum.
+        """
         if not self._rules.repeat_calls(calls) or self._rules.checksum() != frontier.answer_sum:
             return False
         self._change_layout(frontier.layout)
@@ -544,10 +609,10 @@ class Compiled:
         self._firsts, self._ends = frontier.firsts, frontier.ends
         # Check the restored layers again, to rebuild the counts of goals. A violation among them
         # means that the invariants have changed.
-        checked_depth, self.uncached_depth = self.uncached_depth, len(frontier.bounds)
-        return not any(
-            starmap(self._check_states, pairwise([*self.bounds[checked_depth:], self._ends]))
-        )
+        # The plain search has already checked the layers before `uncached_depth`.
+        unchecked_layers = pairwise([*self.bounds[self.uncached_depth :], self._ends])
+        self.uncached_depth = len(frontier.bounds)
+        return not any(starmap(self._check_states, unchecked_layers))
 
     def _report_progress(self, frontier: int) -> None:
         """Report the counters, if a report is due. `frontier` is the size of the current layer."""
@@ -592,6 +657,7 @@ def counterexample_of(search: Compiled) -> Trace | None:
                 for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
                     hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
         marked.append(hits)
+    # `PathLayers` takes a function for each depth, so the states are unpacked only when needed.
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
     return first_counterexample(search.tables, PathLayers(rows, breaches))
 
@@ -603,6 +669,7 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
     """
     firsts, ends = layer
     while firsts != ends:
+        # With the steps' cache, this kernel serves only to list the misses. It adds no successors.
         firsts = search.run_kernel(search.steps, search.machine.check_states, firsts, ends)
         for buffers in search.buffers:
             search.steps.fill_misses(buffers.context)
@@ -610,6 +677,7 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 
 def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
     """Return the states at one depth (`layer`) that break an invariant."""
+    # Look up only the invariants, which have the first numbers in the cache, and not the goals.
     search.predicate_cache.active = list(range(len(search.predicates.laws)))
     return _matching_states(search, search.predicate_cache, search.machine.check_states, layer)
 
@@ -617,21 +685,23 @@ def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
 def _predecessors(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
     """Return the states at one depth (`layer`) that lead to one of `targets` in one step."""
     words = search.layout.words
-    images = [
-        image
+    # Under symmetry reduction, a successor may be any renaming of a stored target.
+    target_states = [
+        state
         for partition, hits in zip(search.partitions, targets, strict=True)
         for index in hits
-        for image in search.symmetric_states(partition.state_at(index))
+        for state in search.symmetric_states(partition.state_at(index))
     ]
-    rows = Block(len(images) * words)
-    for number, image in enumerate(images):
-        rows.put(number * words, image)
-    table, scratch = Partition(words), [Block(words) for _ in range(PARTITIONS)]
-    table.add_states(search.machine, (rows.address, len(images)))
+    rows = Block(len(target_states) * words)
+    for number, state in enumerate(target_states):
+        rows.put(number * words, state)
+    # The targets go into a visited set of their own, in which the kernel looks up each successor.
+    target_set, scratch = Partition(words), [Block(words) for _ in range(PARTITIONS)]
+    target_set.add_states(search.machine, (rows.address, len(target_states)))
 
     def prepare(number: int, view: memoryview) -> None:
         """Give a partition's kernel the table of targets, and a scratch buffer."""
-        table.attach(view)
+        target_set.attach(view)
         view[k.TO] = scratch[number].address
 
     return _matching_states(search, search.steps, search.machine.find_parents, layer, prepare)
@@ -670,6 +740,7 @@ def _matching_states(
     while firsts != ends:
         firsts = search.run_kernel(lookups, kernel, firsts, ends, prepare)
         for indices, buffers in zip(found, search.buffers, strict=True):
+            # A state may be listed once for each invariant that it violates, so drop duplicates.
             indices.extend(dict.fromkeys(buffers.matched_indices()))
     return found
 

@@ -5,6 +5,14 @@ The plain Python search still verifies the symmetries, and computes the renamed 
 the compiled code can rename a packed state with one look-up for each state variable.
 
 A *part* is a state variable, and a value's *id* is its number among that variable's values.
+
+A packed state holds these ids in bit fields, and the `BitLayout` has each field's word, shift and
+width. A `Permutation` moves the value of variable `p` to the variable `parts[p]`, and changes its
+id from `i` to `known[p][i]`. Its `sources` is the inverse of `parts`.
+
+A `Block` is an array of 64-bit words in raw memory. The compiled loops (`k`, for kernels) get their
+arguments in such an array, the `context`, at indices such as `k.OUT`. The search works in rounds,
+and a round's *misses* are the states for which Python still has to run a rule.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,7 +20,7 @@ from collections.abc import Callable, Sequence
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled import partitions
 from malachi_model.checker.search.compiled.layout import PRESENT, BitLayout
-from malachi_model.checker.search.compiled.memory import Block
+from malachi_model.checker.search.compiled.memory import WORD, Block
 from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.symmetry import ClosedTables, Permutation, SymmetricSearch
 
@@ -33,6 +41,7 @@ class CompiledSymmetricSearch(Compiled):
         budget: partitions.RamBudget = partitions.NO_BUDGET,
     ) -> None:
         self._closed = begun.closed
+        """The tables of values and their renamings. The base class needs them for `_allocate`."""
         super().__init__(begun, workers, warn, budget)
 
     def _allocate(self, rows: int) -> None:
@@ -40,6 +49,7 @@ class CompiledSymmetricSearch(Compiled):
         super()._allocate(rows)
         self._renaming = RenamingTables(self._closed, self.layout)
         self._renaming.add_new_values()
+        # Only compiled code uses these buffers. The attribute keeps their memory alive.
         self._second_buffers = [SecondBuffers(each, self.layout.words) for each in self.buffers]
         for each in self.buffers:
             self._renaming.attach(each.context)
@@ -74,9 +84,14 @@ class SecondBuffers:
     """
 
     def __init__(self, buffers: partitions.Buffers, words: int) -> None:
+        """Allocate both pairs for states of `words` words, and enter them in a thread's context."""
+        # A thread has one buffer for each half of the visited set, and a state's hash selects its
+        # half. All canonical forms may fall into one half, so the first pair is replaced too, by
+        # buffers with room for the successors of both halves.
         view, most = buffers.context.view, partitions.PARTITIONS * buffers.rows
         self.rows = [Block(most * words) for _ in range(2 * partitions.PARTITIONS)]
         self._image = Block(words)
+        """Scratch space for one renamed state."""
         view[k.OUT], view[k.OUT + 1], view[k.CANONICAL], view[k.CANONICAL + 1] = (
             block.address for block in self.rows
         )
@@ -95,6 +110,7 @@ class RenamingTables:
         self._values = tables.values
         self._parts = range(len(tables.names))
         self._sizes = [1 << width for width in layout.width]
+        """For each state variable, the size of its table: one entry for each id that can occur."""
         self._ids = [Block(sum(self._sizes)) for _ in self._permutations]
         """For each permutation, the tables of all state variables, one after another."""
         self._firsts = [sum(self._sizes[:part]) for part in self._parts]
@@ -104,7 +120,9 @@ class RenamingTables:
         self._is_fixed = [True] * len(self._parts)
         """For each state variable, whether all permutations have left its values unchanged."""
         self._words = 1 + layout.words + FIELD * len(self._parts)
+        """The number of words that describe one permutation (see `_pack_permutation`)."""
         self._packed = Block(len(self._permutations) * self._words)
+        """The descriptions of all permutations, one after another."""
 
     def attach(self, context: Block) -> None:
         """Write the renaming tables' address and sizes into the arguments of a compiled loop."""
@@ -120,28 +138,34 @@ class RenamingTables:
         counts, shift = [len(values) for values in self._values], self._layout.shift
         if counts == self._covered:
             return
-        for permutation, ids in zip(self._permutations, self._ids, strict=True):
-            for part, first in enumerate(self._covered):
-                known, target = permutation.known[part], permutation.parts[part]
-                for old_id, new_id in enumerate(known[first:], first):
-                    ids.view[self._firsts[part] + old_id] = new_id << shift[target]
+        for permutation, table in zip(self._permutations, self._ids, strict=True):
+            for part, first_new_id in enumerate(self._covered):
+                renamed_ids, target = permutation.known[part], permutation.parts[part]
+                for old_id, new_id in enumerate(renamed_ids[first_new_id:], first_new_id):
+                    table.view[self._firsts[part] + old_id] = new_id << shift[target]
                     self._is_fixed[part] &= (target, new_id) == (part, old_id)
+        # A new value may have changed `_is_fixed`, so describe the permutations again.
         for number, permutation in enumerate(self._permutations):
             self._packed.put(number * self._words, self._pack_permutation(permutation, number))
         self._covered = counts
 
     def _pack_permutation(self, permutation: Permutation, number: int) -> list[int]:
-        """Encode a permutation as the integers that compiled code reads (see `k.PERMUTATIONS`)."""
+        """Encode the permutation with the index `number` as the integers that compiled code reads.
+
+        They are the number of renamed fields, a mask of the bits that stay as they are, and `FIELD`
+        integers for each renamed field.
+        """
         layout, is_fixed = self._layout, self._is_fixed
         fields: list[int] = []
         for target, source in enumerate(permutation.sources):
             # A variable that no permutation changes needs no field: its bits are simply kept.
             if not is_fixed[source]:
-                address = self._ids[number].address + 8 * self._firsts[source]
-                ((word, shift, kept),) = layout.fields((source,))
-                mask = layout.mask((target,))[layout.word[target]]
-                fields += [word, shift, kept, address]
-                fields += [layout.word[target], mask, layout.shift[target]]
+                table_address = self._ids[number].address + WORD * self._firsts[source]
+                [(source_word, source_shift, source_mask)] = layout.fields([source])
+                target_word = layout.word[target]
+                target_mask = layout.mask([target])[target_word]
+                fields += [source_word, source_shift, source_mask, table_address]
+                fields += [target_word, target_mask, layout.shift[target]]
         keep = layout.mask([part for part in self._parts if is_fixed[part]])
-        keep[0] |= PRESENT
+        keep[0] |= PRESENT  # the bit that is set in every packed state
         return [len(fields) // FIELD, *keep, *fields]
