@@ -21,6 +21,12 @@ full}. The reply "empty" is reversible, since the store can still become full af
 States and signals (events, and notes for the history variables) are numbered, and a set of them is
 an integer of type `Bits`. A step's *label* is the set of its messages and its note, and a node's
 *inbox* is the set of events that it can take.
+
+In `Bits`, bit n is set if the number n is in the set. So `a & ~b` is a set difference, `a >> n & 1`
+tests for a member, and `members` lists all members. The history variables are what the invariants
+remember of the past. A *phase* says, given their present values, which notes can still change them.
+A *wide* search is an over-approximation, which merges states whose nodes have the same *traits*:
+the properties of a node's state that the system wants kept apart.
 """
 
 from collections import defaultdict
@@ -50,6 +56,7 @@ class Visibility:
     def __init__(self, system: System, phase: Phase, *, is_wide: bool) -> None:
         self.signals, self.phase, self.is_wide = system.signals, phase, is_wide
         self._visible: Bits = 0
+        """The visible signals among those that have been classified."""
         self._classified = 0
         """How many signals have been classified. New ones turn up while the search runs."""
         self.relevant_traits = cache(phase.relevant_traits)
@@ -123,14 +130,21 @@ class NodeSets:
         self.calls = self.lookups = self.misses = 0
         """For progress reports: calls of the node's step function, and uses of `_saturated`."""
         self._numbers = {self.states[0]: 0}
+        """The number of each state: the inverse of `states`."""
         self.emitted: Bits = 0
         """The union of the labels of its steps so far."""
         self._effects: defaultdict[int, _Effects] = defaultdict(_Effects)
+        """For each event's number, what the event does to single states."""
         self._images: defaultdict[Bits, _Image] = defaultdict(_Image)
+        """For each set of states, the steps from that set."""
         self._saturated: dict[tuple[Bits, Bits, Bits], Saturated] = {}
+        """The results of `saturate`, by states, inbox and the node's visible new signals."""
         self.traits = cache(self._traits_of_set)
+        """A cached function that returns the traits of a set of states."""
         self._traits = cache(lambda state: frozenset(system.traits(self.states[state])))
+        """A cached function that returns the traits of the state with a given number."""
         self._known_traits: dict[frozenset[Hashable], frozenset[Hashable]] = {}
+        """Maps each set of traits to the one object that stands for all equal sets."""
 
     def _traits_of_set(self, states: Bits) -> frozenset[Hashable]:
         """Return the traits that any of these states has. Equal results share one object."""
@@ -138,7 +152,11 @@ class NodeSets:
         return self._known_traits.setdefault(traits, traits)
 
     def step(self, state: int, event: int) -> tuple[int, Bits]:
-        """Return the number of the state after an event, and the label of that step."""
+        """Return the number of the state after an event, and the label of that step.
+
+        `state` and `event` are numbers. The first call for a pair runs the system's step function,
+        and records the result in the event's `_Effects`.
+        """
         effects = self._effects[event]
         if state not in effects.steps:
             before = self.states[state]
@@ -177,6 +195,7 @@ class NodeSets:
         """Alternate between quiet steps and reversible moves, until neither adds anything."""
         signals, sends = self.system.signals, 0
         while True:
+            # A note never counts as sent, so the complement also has all notes.
             states, quiet_sends = self._closure(states, inbox, ~(sent | sends), visibility)
             sends |= quiet_sends & ~signals.notes
             steps = self._steps_from(states, inbox)
@@ -199,6 +218,7 @@ class NodeSets:
 
         It may send new messages on the way, because an extra message never prevents a step.
         """
+        # `not a & ~b` says that the set `a` is a subset of `b`.
         if not states & ~start:
             return True
         reachable, _ = self._closure(start, inbox, None, visibility)
@@ -229,6 +249,7 @@ class NodeSets:
             states |= frontier
             if states.bit_count() > MOST_IN_A_SET:
                 break
+        # The set has grown for too many rounds, or has become too large.
         raise EndlessError(self.name, [self.states[state] for state in members(states)])
 
     def _steps_from(self, states: Bits, inbox: Bits) -> Steps:

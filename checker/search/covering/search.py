@@ -38,6 +38,12 @@ An *exact* search also invents nothing: some real run reaches each combination o
 and `witnesses` constructs that run. A *wide* search gives this up for speed. It lets quiet steps
 send messages that are not *binding* (see `Phase.is_binding`), and it joins similar states. Both
 only make states contain more, so the induction still holds, but a violation may be a false alarm.
+
+Ghosts, messages, notes and node states are numbered. A set of them is an integer (`Bits`) in which
+bit n stands for the number n, so `a | b == b` says that `a` is a subset of `b`. A *note* is what a
+step tells the history variables. A node's *inbox* is the set of events that it can take. A ghost's
+*phase* decides which notes and messages are *visible*, that is, make a step a move. A *stateless*
+node has no set of states, because what it can send depends only on its inbox.
 """
 
 from collections import defaultdict
@@ -71,6 +77,7 @@ class State:
     """A state of the search, and how it was reached."""
 
     ghost: int
+    """The number of the ghost."""
     sent: Bits
     sets: tuple[Bits, ...]
     """The possible states of each node, in the order of `Graph.nodes`."""
@@ -116,7 +123,9 @@ class Graph:
     ) -> None:
         self.system, self.nodes, self.ghosts, self.is_wide = system, nodes, ghosts, is_wide
         self._visibilities: dict[Phase, Visibility] = {}
+        """One `Visibility` for each phase, which all ghosts in that phase share."""
         self._contexts: dict[int, tuple[Bits, Visibility]] = {}
+        """The cached results of `context`, by ghost."""
 
     def context(self, ghost: int) -> tuple[Bits, Visibility]:
         """Return the requests and faults that a ghost enables, and which signals are visible."""
@@ -150,7 +159,8 @@ class Graph:
         # A label has at most one note, so the highest bit is that note's number.
         ghost = self.ghosts.after(state.ghost, note.bit_length() - 1) if note else state.ghost
         sets = (*state.sets[:node_index], targets, *state.sets[node_index + 1 :])
-        sent, ghosts_on_path = state.sent | label & ~note, state.ghosts_on_path | 1 << ghost
+        sent = state.sent | (label & ~note)
+        ghosts_on_path = state.ghosts_on_path | (1 << ghost)
         return State(ghost, sent, sets, state, move, state.depth + 1, ghosts_on_path)
 
     def saturate(self, state: State, turns: list[Turn] | None = None) -> State:
@@ -162,10 +172,11 @@ class Graph:
         enabled, visibility = self.context(state.ghost)
         events_for = self.system.signals.events_for
         sent, sets = state.sent, list(state.sets)
+        # For a node's index: its inbox and its own sent messages when it was last saturated.
         saturated_on = self._saturated_in_parent(state)
-        before = None
-        while sent != before:
-            before = sent
+        sent_before = None
+        while sent != sent_before:
+            sent_before = sent
             for node_index, node in enumerate(self.nodes):
                 inbox = (sent | enabled) & events_for[node.name]
                 # A node can do more only if its inbox has grown, or if one of its own messages is
@@ -196,7 +207,8 @@ class Graph:
         if parent is None or self.context(parent.ghost) != context:
             # In another phase, other steps may be quiet.
             return {}
-        events, events_for = parent.sent | context[0], self.system.signals.events_for
+        enabled, _ = context
+        events, events_for = parent.sent | enabled, self.system.signals.events_for
         return {
             node_index: (events & events_for[node.name], parent.sent & node.emitted)
             for node_index, node in enumerate(self.nodes)
@@ -234,13 +246,14 @@ class Search:
         self._by_join_key: dict[Hashable, State] = {}
         """In a wide search, the latest state of each group of states that are joined."""
         self._order = count()
+        """Numbers the queued states, so that those of equal priority are visited oldest first."""
 
     def __iter__(self) -> Iterator[State]:
         """Yield each state before its moves are tried."""
         graph = self.graph
         self._add(graph.first())
         while self.queue:
-            state = heappop(self.queue)[-1]
+            _, _, _, state = heappop(self.queue)
             if state.is_covered:
                 continue
             self.states += 1
@@ -255,9 +268,8 @@ class Search:
     def _add(self, state: State) -> None:
         """Saturate and queue a state unless it is covered, and drop the states that it covers."""
         kept, sent = self._kept[state.ghost], state.sent
-        likely_covers = self._likely_covers[
-            state.ghost, sent & self.graph.context(state.ghost)[1].visible()
-        ]
+        _, visibility = self.graph.context(state.ghost)
+        likely_covers = self._likely_covers[state.ghost, sent & visibility.visible()]
         # Saturating is expensive, so the test comes first. That loses nothing, because the cover
         # contains the real states right after the move, and every run goes on from those.
         if _cover_among(likely_covers, state) is not None:
@@ -269,6 +281,7 @@ class Search:
         self.graph.saturate(state)
         if self.graph.is_wide:
             self._join(state)
+        # Drop the states that this one now covers: their messages and sets are subsets of its own.
         sent = state.sent
         for other in [old for old in kept if old.sent | sent == sent]:
             if _are_within(other.sets, state.sets):
@@ -276,9 +289,10 @@ class Search:
                 kept.remove(other)
         kept.append(state)
         rank = self.graph.ghosts.summary(state.ghost).rank
-        binding = sent & self.graph.context(state.ghost)[1].visible()
+        binding = sent & visibility.visible()
         # The order affects only speed. A state can be covered only by one with the same ghost, so
-        # it pays to find all states of a ghost before any is visited, which the ranks aim at.
+        # it pays to find all states of a ghost before any is visited. The system ranks its ghosts
+        # so that a move usually leads to a higher rank, and so the lowest rank goes first.
         order = rank if self._along is None else -rank, binding.bit_count(), next(self._order)
         heappush(self.queue, (*order, state))
 
@@ -286,7 +300,8 @@ class Search:
         """Enlarge a state of a wide search, so that it also covers the latest similar state.
 
         Two states are similar if they have the same ghost, the same binding messages and the same
-        relevant traits. The union may combine node states that no real run combines.
+        relevant traits, which are the properties of node states that the system wants kept apart.
+        The union may combine node states that no real run combines.
         """
         graph = self.graph
         _, visibility = graph.context(state.ghost)

@@ -31,7 +31,7 @@ Bits = int
 def members(bits: Bits) -> Iterator[int]:
     """Yield the numbers of a set, the lowest first."""
     while bits:
-        lowest = bits & -bits
+        lowest = bits & -bits  # in two's complement, this keeps only the lowest set bit
         yield lowest.bit_length() - 1
         bits ^= lowest
 
@@ -47,6 +47,7 @@ class Signals:
         self.notes: Bits = 0
         """The signals that are notes."""
         self._numbers: dict[Hashable, int] = {}
+        """Each signal's number, by its key: (node, value) for an event, (value,) for a note."""
 
     def event(self, node: Hashable, value: Hashable) -> Bits:
         """Register an event of a node, and return the set that contains only this event."""

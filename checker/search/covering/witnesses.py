@@ -12,6 +12,13 @@ For example, the last move is a store's reply "full" to Query. Undoing it shows 
 to be full, and that Query is needed. Undoing the saturation before it finds the step on Write that
 made the store full, so Write is needed too. The run ends with Write and Query, and the steps that
 sent those two messages are found further back.
+
+A node's states and the *signals* (events, and notes for the history variables) are numbered. A set
+of them is an integer (`Bits`) in which bit n stands for the number n, and `members` lists it. A
+step's *label* is the set of signals that it emits, and a node's *inbox* is the set of events that
+it can take. A `Turn` is one node's share of a saturation. A *ghost* is a value of the history
+variables. It decides which requests and faults are enabled, and which signals are *visible*, that
+is, make a step a move.
 """
 
 from collections.abc import Mapping
@@ -35,8 +42,10 @@ def witness(graph: Graph, state: State, chosen: Mapping[int, int], needed: Bits 
         parent, move = reached.parent, reached.move
         # The search does not keep the turns of a saturation, so it is repeated to record them.
         turns: list[Turn] = []
-        graph.saturate(graph.after(parent, move) if parent and move else graph.first(), turns)
-        visible_notes = graph.context(reached.ghost)[1].visible() & graph.system.signals.notes
+        unsaturated = graph.after(parent, move) if parent and move else graph.first()
+        graph.saturate(unsaturated, turns)
+        _, visibility = graph.context(reached.ghost)
+        visible_notes = visibility.visible() & graph.system.signals.notes
         for turn in reversed(turns):
             unfolding.undo_turn(turn, visible_notes)
         if parent and move:
@@ -48,7 +57,9 @@ class _Unfolding:
     """A run that is being built from its end towards its start."""
 
     def __init__(self, graph: Graph, last: State, chosen: Mapping[int, int], needed: Bits) -> None:
-        self.graph, self.needed = graph, needed
+        """Begin with an empty run that ends in `last`. `witness` describes the other arguments."""
+        self.graph = graph
+        self.needed = needed
         """The events that the rest of the run takes. Earlier steps have to send the messages."""
         self.nodes = {node.name: node for node in graph.nodes}
         self.wanted = {
@@ -78,7 +89,8 @@ class _Unfolding:
         """Prepend those steps of a node's turn in a saturation that the rest of the run needs."""
         messages = [1 << number for number in members(turn.new_messages & self.needed)]
         if turn.node in self.nodes:
-            # Even if no message is needed, the node may need steps to get into a wanted state.
+            # Even if no message is needed, the node may need steps to get into a wanted state. The
+            # empty set, 0, asks for those.
             for message in messages or [0]:
                 self._undo_steps(turn, visible_notes, message)
             return
@@ -98,6 +110,7 @@ class _Unfolding:
         """
         node, wanted = self.nodes[turn.node], self.wanted[turn.node]
         if not message and wanted & turn.before:
+            # No step is needed, because the node can be in a wanted state before its turn.
             self.wanted[turn.node] &= turn.before
             return
         # A breadth-first search over pairs of a state and the message, if that is still unsent.
