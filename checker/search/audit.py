@@ -9,7 +9,9 @@ values, and later in another order. For example, a rule that takes the first ele
 another result for a copy whose sets iterate backward. The audit also inspects what the functions
 can reach besides their arguments. It is a test on a sample, and so can miss an impure function.
 
-A *part* is a state variable, and `who` is the description of the function that an error blames.
+A *part* is a state variable, and a *law* is an invariant. A *rule* is the function of a step, and
+returns the step's outcomes. A *guard* is a cheap test that lets a search skip a rule. `who` is the
+description of the function that an error blames, such as `step f1 plans`.
 """
 
 import dis
@@ -88,7 +90,9 @@ class DeclaredVariables(Mapping[str, Hashable]):
 
 
 Answer = Sequence[Outcome] | bool
+"""The result of a model's function: the outcomes of a rule, or the truth value of a predicate."""
 Ask = Callable[..., Answer]
+"""A rule or a predicate, wrapped so that each of its failures is raised as a ModelError."""
 
 
 class AuditedCall(NamedTuple):
@@ -109,6 +113,10 @@ class CallAuditor:
     def __init__(self, errors: AuditErrors) -> None:
         self._errors = errors
         self._calls: dict[tuple[str, tuple[int, ...]], AuditedCall | None] = {}
+        """Each call so far, by its function's description and its arguments' ids.
+
+        The value is None if the call failed, so that a failing call is not made again.
+        """
 
     def evaluate(
         self,
@@ -156,6 +164,7 @@ class CallAuditor:
                 part = error.__cause__
                 self._errors.add("undeclared read", who, f"{who} reads {part}, undeclared")
             else:
+                # An error has a cause if the function raised, and none if its result was refused.
                 kind: Kind = "wrong shape" if error.__cause__ is None else "fails"
                 self._errors.add(kind, who, str(error))
             return None
@@ -172,10 +181,15 @@ class CallAuditor:
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
     ) -> None:
-        """Record an error if a repeated call returned another value, or one of other types."""
-        if second is None or (
-            first == second and contract.nested_types(first) == contract.nested_types(second)
-        ):
+        """Record an error if a repeated call returned another value, or one of other types.
+
+        `kind` is `answers differently` if the call was repeated at once, on copies of the values.
+        It is `undeclared read` if the call was repeated later, on the original values.
+        """
+        if second is None:
+            # The repeated call failed, and `_try_call` has recorded that.
+            return
+        if first == second and contract.nested_types(first) == contract.nested_types(second):
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
         text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
@@ -220,6 +234,8 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
         for code in _code_and_nested_code(function.__code__)
         for instruction in dis.get_instructions(code)
         if instruction.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
+        # STORE_DEREF also assigns a local variable that an inner function captures, which is
+        # harmless. Only the free variables belong to an enclosing function.
         or (
             instruction.opname == "STORE_DEREF"
             and instruction.argval in function.__code__.co_freevars
@@ -261,6 +277,7 @@ def _referenced_objects(function: object) -> Iterator[tuple[str, object]]:
     elif isinstance(function, FunctionType):
         yield from _function_references(function)
     else:
+        # Treat anything else as a callable object, which may keep state in its attributes.
         yield "self", function
         yield "__call__", getattr(type(function), "__call__", None)  # noqa: B004 - it is what runs
 
@@ -299,7 +316,10 @@ def _is_cache(value: object) -> bool:
 
 
 def _top_package_name(value: object) -> str:
-    """Return the top package that defines a value, ignoring the prefix `malachi_model`."""
+    """Return the top package that defines a value, ignoring the prefix `malachi_model`.
+
+    For example, this is `reference` for a function of `malachi_model.reference.roll`.
+    """
     while isinstance(value, partial):
         value = value.func
     name = str(getattr(value, "__module__", None))
@@ -349,7 +369,11 @@ def _audit_states(model: Model, errors: AuditErrors, max_states: int, seed: int)
 
 
 def _check_and_snapshot(model: Model, errors: AuditErrors) -> list[tuple[str, HeldObject, bytes]]:
-    """Report assignments to outer variables, and snapshot the mutable objects that rules reach."""
+    """Report assignments to outer variables, and snapshot the mutable objects that rules reach.
+
+    Returns a triple for each such object: the description of the function that reaches it, the
+    object, and its present content as bytes.
+    """
     found = []
     for who, function in _labelled_functions(model):
         for name in assigned_outer_names(function):
@@ -390,7 +414,9 @@ class _AuditWalk:
         self._model, self._errors = model, errors
         self._names = tuple(model.initial)
         self._numbers: dict[tuple[str, Hashable], int] = {}
+        """The id of each value seen so far, by the name of its state variable and the value."""
         self._values: dict[str, list[Hashable]] = {name: [] for name in self._names}
+        """For each state variable, its values in the order of their ids."""
         self._predicates = [
             (who, _checked_predicate(who, function), reads)
             for who, function, reads in _predicates(model)
@@ -399,67 +425,84 @@ class _AuditWalk:
             (step, [law for law in model.step_laws if tables.applies_to_step(law, step)])
             for step in model.steps
         ]
+        """Each step, paired with the step invariants that apply to it."""
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
+        """For a step's name and the ids that it reads, the ids that each of its outcomes writes."""
 
     def run(self, max_states: int) -> None:
         """Audit every step and predicate in the first `max_states` states, breadth first."""
         initial = tuple(self._model.initial.values())
-        found = self._value_ids("the initial state", self._names, initial)
-        if found is None:
+        initial_ids = self._value_ids("the initial state", self._names, initial)
+        if initial_ids is None:
             return
-        known, queue = {found}, [found]
+        known, queue = {initial_ids}, [initial_ids]
         for state in queue:
-            numbers = dict(zip(self._names, state, strict=True))
-            for after in self._audited_successors(numbers):
+            id_by_variable = dict(zip(self._names, state, strict=True))
+            for after in self._audited_successors(id_by_variable):
                 if after not in known and len(known) < max_states:
                     known.add(after)
                     queue.append(after)
             for who, ask, reads in self._predicates:
-                read = tuple(numbers[name] for name in reads)
-                self.questions.evaluate(who, read, ask, reads, self._values_of(reads, read))
+                read_ids = tuple(id_by_variable[name] for name in reads)
+                self.questions.evaluate(who, read_ids, ask, reads, self._values_of(reads, read_ids))
 
-    def _audited_successors(self, numbers: dict[str, int]) -> Iterator[Numbers]:
-        """Yield the successors of a state, and audit each rule call that was not made before."""
+    def _audited_successors(self, id_by_variable: dict[str, int]) -> Iterator[Numbers]:
+        """Yield the successors of a state, and audit each rule call that was not made before.
+
+        `id_by_variable` is the state: the id of each variable's value, in the model's order.
+        """
         for step, laws in self._step_laws:
-            read = tuple(numbers[name] for name in step.reads)
-            outcomes = self._outcomes.get((step.name, read))
+            read_ids = tuple(id_by_variable[name] for name in step.reads)
+            outcomes = self._outcomes.get((step.name, read_ids))
             if outcomes is None:
-                outcomes = self._outcomes[step.name, read] = self._check_step(step, laws, read)
+                outcomes = self._outcomes[step.name, read_ids] = self._check_step(
+                    step, laws, read_ids
+                )
             for written in outcomes:
-                yield tuple((numbers | dict(zip(step.writes, written, strict=True))).values())
+                successor = id_by_variable | dict(zip(step.writes, written, strict=True))
+                yield tuple(successor.values())
 
-    def _check_step(self, step: Step, laws: list[StepLaw], read: Numbers) -> list[Numbers]:
+    def _check_step(self, step: Step, laws: list[StepLaw], read_ids: Numbers) -> list[Numbers]:
         """Check a step's outcomes and invariants; return the value ids that each outcome writes."""
-        who, values = f"step {step.name}", self._values_of(step.reads, read)
-        answer = self.questions.evaluate(who, read, partial(_outcomes_of, step), step.reads, values)
+        who, values = f"step {step.name}", self._values_of(step.reads, read_ids)
+        answer = self.questions.evaluate(
+            who, read_ids, partial(_outcomes_of, step), step.reads, values
+        )
         if answer and step.guard is not None:
-            self._check_guard(step, step.guard, dict(zip(step.reads, read, strict=True)), answer)
+            self._check_guard(
+                step, step.guard, dict(zip(step.reads, read_ids, strict=True)), answer
+            )
         written = []
         for outcome in cast("Sequence[Outcome]", answer or ()):
             if type(outcome.label) is not str:
                 text = f"{who} labels an outcome {outcome.label!r}, which is no text"
                 self._errors.add("wrong shape", who, text)
-            numbers = self._value_ids(who, step.writes, outcome.values)
-            if numbers is not None:
-                written.append(numbers)
-                for law in laws:
-                    asked = f"the step invariant {law.name}, asked of {step.name},"
-                    names, both = (*step.reads, *step.writes), (*values, *outcome.values)
-                    ask = _step_invariant_caller(law, step)
-                    self.questions.evaluate(asked, (*read, *numbers), ask, names, both)
+            written_ids = self._value_ids(who, step.writes, outcome.values)
+            if written_ids is None:
+                continue
+            written.append(written_ids)
+            # A step invariant takes the values that the step read, and then those that it wrote.
+            names, arguments = (*step.reads, *step.writes), (*values, *outcome.values)
+            for law in laws:
+                law_who = f"the step invariant {law.name}, asked of {step.name},"
+                ask = _step_invariant_caller(law, step)
+                self.questions.evaluate(law_who, (*read_ids, *written_ids), ask, names, arguments)
         return written
 
     def _check_guard(
-        self, step: Step, guard: Guard, numbers: dict[str, int], answer: Answer
+        self, step: Step, guard: Guard, id_by_variable: dict[str, int], outcomes: Answer
     ) -> None:
         """Record an error if a guard disables a step although its rule has outcomes."""
-        who, read = f"the guard of step {step.name}", tuple(numbers[part] for part in guard.reads)
-        values = self._values_of(guard.reads, read)
+        who, read_ids = (
+            f"the guard of step {step.name}",
+            tuple(id_by_variable[part] for part in guard.reads),
+        )
+        values = self._values_of(guard.reads, read_ids)
         result = self.questions.evaluate(
-            who, read, _checked_predicate(who, guard.holds), guard.reads, values
+            who, read_ids, _checked_predicate(who, guard.holds), guard.reads, values
         )
         if result is False:
-            text = tables.wrong_guard_text(step.name, cast("Sequence[Outcome]", answer))
+            text = tables.wrong_guard_text(step.name, cast("Sequence[Outcome]", outcomes))
             self._errors.add("shuts out", who, text)
 
     def _values_of(self, names: Sequence[str], numbers: Numbers) -> State:
@@ -535,6 +578,7 @@ def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
 
     def ask(*values: Hashable) -> bool:
         """Evaluate the invariant on mappings that raise if it reads an undeclared variable."""
+        # `zip` stops after the values that the step read. The remaining values are those written.
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))
         return tables.step_invariant_holds(

@@ -3,6 +3,10 @@
 A *probe* is a piece of code that is compiled into a branch, and adds the branch's name to a set
 when it runs. A rule runs millions of times in a search. So only the cheap branches get a probe: the
 two sides of each `if`, and the cases of each `match`.
+
+A `Probe` describes one such branch, with its name and its line. The caller is the cache of
+verdicts, which stores with each result the names of the functions and branches that ran to compute
+it.
 """
 
 import ast
@@ -34,9 +38,10 @@ class Probed(NamedTuple):
 
 
 def with_probes(names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
-    """Compile functions of modules so that they add each branch that they take to `taken`.
+    """Compile copies of top-level functions that add each branch that they take to `taken`.
 
-    `names` has a name for each function. A function whose code is not that of its file is left out.
+    `names` maps each function to the name with which the names of its branches begin. A function is
+    left out if its source file cannot be read, or no longer matches the code that is loaded.
     """
     found = Probed({}, [])
     for file, functions in groupby(sorted(names, key=_file_of), _file_of):
@@ -48,12 +53,18 @@ def with_probes(names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
 
 
 def _probed_file(file: str, names: Mapping[FunctionType, str], taken: set[str]) -> Probed:
-    """Do the work of `with_probes` for the functions of one source file."""
+    """Compile the functions in `names`, which are all in one source file, with probes.
+
+    The arguments and the result are those of `with_probes`.
+    """
     by_name = {function.__code__.co_qualname: function for function in names}
     probes: dict[FunctionType, dict[int, Probe]] = {}
 
-    def label(name: str, node: ast.FunctionDef) -> Labels:
-        """Choose the probes of one function. Return each probe's name, by its branch's number."""
+    def choose_probes(name: str, node: ast.FunctionDef) -> Labels:
+        """Choose the probes of the function that `node` defines, and record them in `probes`.
+
+        Returns the name of each probe to insert, by the number of its branch.
+        """
         if (function := by_name.get(name)) is None or "." in name:
             # The function is not asked for, or is a method or a nested function.
             return {}
@@ -61,19 +72,25 @@ def _probed_file(file: str, names: Mapping[FunctionType, str], taken: set[str]) 
         probes[function] = probes_for(
             [branch for branch in branches_in(node) if branch.kind in _KINDS], call
         )
-        # The cache notes the call itself, and at no cost after the first one.
+        # The entry into the function is listed as a branch, but gets no probe. The cache of
+        # verdicts already records a function's first call, and a probe would slow down every call.
         return {
             number: probe.name for number, probe in probes[function].items() if probe is not call
         }
 
-    probed = ProbedFile(file, label)
-    current = [function for function in probes if probed.is_source_of(function)]
-    branches = [probe for function in current for probe in probes[function].values()]
-    return Probed(probed.codes(current, taken), branches)
+    # This parses the file and calls `choose_probes` for each definition, which fills `probes`.
+    probed = ProbedFile(file, choose_probes)
+    # Leave out a function whose loaded code differs from the file, for example after a patch.
+    unpatched = [function for function in probes if probed.is_source_of(function)]
+    branches = [probe for function in unpatched for probe in probes[function].values()]
+    return Probed(probed.codes(unpatched, taken), branches)
 
 
 def untaken(branches: Iterable[Probe], taken: frozenset[str]) -> list[Probe]:
-    """Return the branches and functions that never ran, except those inside another such one."""
+    """Return the branches and functions whose names are not in `taken`, by file and line.
+
+    A branch is left out if the branch or function around it never ran either.
+    """
     return sorted(unexercised(branches, taken), key=lambda each: (each.path, each.line))
 
 

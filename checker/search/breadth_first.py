@@ -8,6 +8,11 @@ reads: see `tables`.
 For example, with `layers` = [0, 1, 4], row 0 is the initial state, rows 1 to 3 are one step away
 from it, and the rows from 4 on are two steps away. The invariants are checked on a whole layer
 before it is expanded, so the first violation has a shortest counterexample.
+
+The code calls an invariant a *law*. A state invariant is checked on each state, by the `Evaluation`
+in `judges`. A step invariant is checked on a step's outcomes when `Tables` runs the step's rule,
+and a violation of it is a *breach*. A *move* is the index of a step and the index of one of its
+outcomes.
 """
 
 from array import array
@@ -52,7 +57,9 @@ class Search:
         began.
         """
         self.stopped_by: str | None = None
+        """The name of the limit that ended the search early, such as `max_states`, or None."""
         self.successors = self.tables.new_step_cache()
+        """The cache of each step's outcomes. Its `nothing` is the origin of a parentless state."""
         self._origins = [self.successors.nothing]
         """For each of the deepest states: the outcomes in its parent, and the step from there.
 
@@ -81,7 +88,8 @@ class Search:
         """Search layer by layer, pausing past `most` states. Return whether the search is over."""
         while not self.check_last_layer():
             layer_end = len(self.rows)
-            if self.layers[-1] == layer_end or not self._expand_layer(layer_end):
+            is_layer_empty = self.layers[-1] == layer_end
+            if is_layer_empty or not self._expand_layer(layer_end):
                 return True
             self.layers.append(layer_end)
             if most is not None and len(self.rows) > most:
@@ -95,11 +103,15 @@ class Search:
     @property
     def depth(self) -> int:
         """The greatest depth (number of steps from the initial state) that the search reached."""
-        return len(self.layers) - 1 - (self.layers[-1] == len(self.rows))
+        # A complete search ends with an empty layer, which does not count.
+        is_last_empty = self.layers[-1] == len(self.rows)
+        return len(self.layers) - 1 - is_last_empty
 
     def _expand_layer(self, layer_end: int) -> bool:
         """Expand the deepest states; return False if a limit stopped the search first."""
+        # `_expand` fills the new list with the origins of the next layer.
         origins, self._origins = self._origins, []
+        # The states are expanded in batches, and the limits are checked before each batch.
         for start in range(self.layers[-1], layer_end, STATES_BETWEEN_LOOKS):
             self.stopped_by = self.limits.passed(len(self.rows))
             if self.stopped_by is not None:
@@ -109,12 +121,17 @@ class Search:
                 try:
                     self._expand(state_index, *origins[state_index - self.layers[-1]])
                 except ModelError as error:
+                    # Attach the path to this state, so that the error message can show it.
                     note_run(error, self.tables, self.path_to(state_index))
                     raise
         return True
 
     def _step_outcomes(self, state_index: int, inherited: Entries, origin: int) -> Entries:
-        """Return each step's outcomes in a state, and record any violated step invariant."""
+        """Return each step's outcomes in a state, and record any violated step invariant.
+
+        `inherited` has the steps' outcomes in the state's parent, and `origin` is the step from
+        there. A rule that runs here appends its violations to `tables.breaches`.
+        """
         entries = self.successors.outcomes_in(self.rows[state_index], inherited, origin)
         if self.breach is None and self.tables.breaches:
             self.breach = state_index, self.tables.breaches[0]
@@ -128,6 +145,8 @@ class Search:
         """
         row, seen = self.rows[state_index], self.seen
         entries = self._step_outcomes(state_index, inherited, origin)
+        # A disabled step's entry is None. Each outcome lists the positions that it writes in the
+        # row, and their new value ids.
         for step, changes in filter(None, entries):
             self.transitions += len(changes)
             for positions, ids in changes:
@@ -160,20 +179,21 @@ class Search:
     def counterexample(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         model = self.tables.model
-        found = min(
+        # The first state that violates a state invariant, and the index of that invariant.
+        bad_state, law_index = min(
             ((state_index, law) for law, state_index in self.judges.violations.items()),
-            default=None,
+            default=(None, 0),
         )
         if self.breach is not None:
             source, breach = self.breach
             move = breach.step, breach.outcome
             # If both kinds of invariant are violated, report the one that the search met first.
-            if found is None or (source, move) <= self._incoming_move(found[0]):
+            if bad_state is None or (source, move) <= self._incoming_move(bad_state):
                 law = model.step_laws[breach.law]
                 return trace_through(self.tables, self.path_to(source), law, move)
-        if found is None:
+        if bad_state is None:
             return None
-        return trace_through(self.tables, self.path_to(found[0]), model.laws[found[1]], None)
+        return trace_through(self.tables, self.path_to(bad_state), model.laws[law_index], None)
 
     def _incoming_move(self, state_index: int) -> tuple[int, tuple[int, int]]:
         """Return a state's parent, and the first (step, outcome) that leads from there to it."""

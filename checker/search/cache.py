@@ -63,23 +63,26 @@ def write_file(name: str, text: str) -> None:
 
     path = cache_folder() / name
     path.parent.mkdir(parents=True, exist_ok=True)
-    if path.parent == cache_folder():  # the folder of verdicts is large, and is pruned by age
+    # Subfolders are not scanned. The one for verdicts is large, and its old files are deleted
+    # separately, whether or not they were written completely.
+    if path.parent == cache_folder():
         remove_abandoned_files(path.parent)
-    number, part = mkstemp(PART, f"{path.stem}-", path.parent)
+    descriptor, temporary = mkstemp(PART, f"{path.stem}-", path.parent)
     try:
-        with os.fdopen(number, "w", encoding="utf-8") as file:
+        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(text)
-        Path(part).chmod(0o644 & ~current_umask())
-        Path(part).replace(path)
+        Path(temporary).chmod(0o644 & ~current_umask())
+        Path(temporary).replace(path)
     except BaseException:
         with suppress(OSError):
-            Path(part).unlink()
+            Path(temporary).unlink()
         raise
 
 
 def why_not_cached(error: OSError) -> str:
     """Return a message that says why a cache file could not be written, and what to do."""
     if error.strerror is None:
+        # The error is not the system's: `cache_folder` raised it, with a complete message.
         return str(error)
     return f"{cache_folder()}: {error.strerror}; name another folder by {FOLDER_VARIABLE}"
 

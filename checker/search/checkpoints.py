@@ -6,6 +6,10 @@ verified.
 
 States and calls are appended to their files. A small metadata file says how much of each is valid.
 It is replaced atomically, so that the checkpoint is consistent at any moment.
+
+Only the compiled search writes checkpoints. It gives each value of a state variable an integer id,
+and packs a state's ids into 64-bit words of 8 bytes, as its `BitLayout` says. Its visited set has
+two halves (*partitions*), each with a file of its own. The code calls an invariant a *law*.
 """
 
 import hashlib
@@ -86,6 +90,7 @@ def _describe_value(value: object, depth: int, known: Known) -> str:
         return _describe_code(code) + "".join(
             deep_hash(each, depth + 1, known) for each in (*cells, *defaults)
         )
+    # A dataclass or a collection is described by its members, between its brackets.
     content = as_compound(value)
     if content is not None:
         inside = (deep_hash(each, depth + 1, known) for each in content.members.values())
@@ -121,6 +126,7 @@ class Frontier:
     ends: tuple[int, ...]
     """For each half of the visited set, the index at which the current layer ends."""
     counts: tuple[int, ...]
+    """For each half of the visited set, the number of its states."""
     transitions: int
     answer_sum: int
     """A checksum of the results of all rule calls."""
@@ -164,11 +170,14 @@ class Keeper:
     ) -> None:
         self.folder = folder
         self.seconds = seconds
+        """The time between two checkpoints."""
         self.plain_states = plain_states
         self.is_reduced = is_reduced
         self.rules = rules_hash(model)
         self._last = time.monotonic()
+        """When the last checkpoint was written, or else when the search began."""
         self._state: Checkpoint | None = None
+        """The metadata of the checkpoint that the next one extends; None before the first."""
 
     def is_due(self) -> bool:
         """Return whether it is time to write the next checkpoint."""
@@ -188,7 +197,7 @@ class Keeper:
         # A new bit layout changes every state. They go to new files, so that the old checkpoint
         # stays valid until the new one is complete.
         generation = 0 if old is None else old.generation + (old.layout != frontier.layout)
-        called, checksum = (old.calls, old.call_sum) if old else (0, 0)
+        calls_written, old_call_sum = (old.calls, old.call_sum) if old else (0, 0)
         state = Checkpoint(
             version=VERSION,
             rules=self.rules,
@@ -198,7 +207,10 @@ class Keeper:
             calls=len(calls),
             row_sums=self._append_rows(generation, frontier, rows),
             call_sum=append_durably(
-                self.folder / CALLS, called * 8, memoryview(calls[called:]).cast("B"), checksum
+                self.folder / CALLS,
+                calls_written * 8,
+                memoryview(calls[calls_written:]).cast("B"),
+                old_call_sum,
             ),
             **{each.name: getattr(frontier, each.name) for each in fields(frontier)},
         )
@@ -212,13 +224,16 @@ class Keeper:
 
     def _append_rows(self, generation: int, frontier: Frontier, rows: RowBytes) -> tuple[int, ...]:
         """Append the newly visited states to their files, and return the files' checksums."""
-        old, size, sums = self._state, frontier.layout.words * 8, []
+        old, row_bytes, sums = self._state, frontier.layout.words * 8, []
         for partition, end in enumerate(frontier.counts):
+            # The files of a new generation are written from their start.
             start = checksum = 0
             if old is not None and old.generation == generation:
                 start, checksum = old.counts[partition], old.row_sums[partition]
             path = rows_file(self.folder, generation, partition)
-            sums.append(append_durably(path, start * size, rows(partition, start, end), checksum))
+            sums.append(
+                append_durably(path, start * row_bytes, rows(partition, start, end), checksum)
+            )
         return tuple(sums)
 
 
@@ -228,7 +243,10 @@ def rows_file(folder: Path, generation: int, partition: int) -> Path:
 
 
 def append_durably(path: Path, start: int, data: memoryview, checksum: int) -> int:
-    """Durably replace a file's bytes from `start` on with `data`, and return the updated CRC."""
+    """Durably replace a file's bytes from `start` on with `data`, and return the updated CRC.
+
+    `checksum` is the CRC of the bytes before `start`.
+    """
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()

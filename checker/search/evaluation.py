@@ -8,8 +8,13 @@ A state is a tuple of value ids (a *row*). For example, an invariant reads only 
 and a layer has the rows (0, 0), (0, 1) and (1, 1). The invariant is then evaluated on 0 and 1, and
 on neither of them in a later layer.
 
+`Tables` translates value ids back to values, and calls the model's functions. It also checks the
+step invariants, whose violations it lists in `breaches`. A *place* is an index in one of the
+model's lists, such as its invariants. A `Key` is a tuple of value ids, or a single id on its own.
+
 The second half of the module builds a search's report. There, `whole` means that the search has
-visited every reachable state.
+visited every reachable state, and `judges` is the search's `Evaluation`. A *progress goal* is a
+liveness property, which can be checked only after a whole search.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -64,6 +69,7 @@ class Property:
     kinds: int = 0
     """The number of distinct combinations of values on which the predicate was evaluated."""
     getter: Callable[[Row], Key] = field(init=False)
+    """Extracts from a state the ids of the values that the predicate reads."""
 
     def __post_init__(self) -> None:
         self.getter = key_getter(self.parts)
@@ -114,12 +120,16 @@ class Evaluation:
 
         The limits are numbered after the goals.
         """
-        laws = enumerate(model.laws)
-        asked = [(place, each) for place, law in laws for each in _split_per_variable(law)]
+        split_laws = [
+            (place, split_law)
+            for place, law in enumerate(model.laws)
+            for split_law in _split_per_variable(law)
+        ]
         self.laws = [
             Property(tables.positions_of(law.reads), partial(tables.check_state, law))
-            for _, law in asked
+            for _, law in split_laws
         ]
+        """The predicates of the state invariants. One invariant may have several."""
         self.goals = [
             Property(tables.positions_of(goal.reads), partial(tables.is_reached, goal))
             for goal in model.goals
@@ -128,12 +138,14 @@ class Evaluation:
             Property(tables.positions_of(limit.reads), partial(tables.is_limit_hit, limit))
             for limit in model.limits
         ]
-        self.law_places = [place for place, _ in asked]
+        """The predicates of the goals, followed by those of the limits."""
+        self.law_places = [place for place, _ in split_laws]
         """For each predicate in `laws`, the index of the model's invariant that it checks."""
         self.goal_places = list(range(len(self.goals)))
         """For each predicate in `goals`, which of the model's goals or limits it evaluates.
 
-        Limits are numbered after goals.
+        Limits are numbered after goals. Under symmetry reduction, a subclass replaces this list,
+        because one goal then has several predicates.
         """
         self.counts = [0] * len(model.goals)
         """For each goal, the number of states found to reach it."""
@@ -141,6 +153,7 @@ class Evaluation:
         """For each goal, whether its count is exact and not just a lower bound."""
         bounds = [limit.bound for limit in model.limits]
         self._first_limit = len(model.goals)
+        """The number of the first limit. All lower numbers are those of goals."""
         self._limits_of_same_bound = [
             frozenset(
                 self._first_limit + place for place, each in enumerate(bounds) if each == bound
@@ -156,8 +169,10 @@ class Evaluation:
         several limits; all of them are then marked.
         """
         place = self.goal_places[predicate]
-        number = place - self._first_limit
-        self.reached |= {place} if number < 0 else self._limits_of_same_bound[number]
+        if place < self._first_limit:
+            self.reached.add(place)
+        else:
+            self.reached |= self._limits_of_same_bound[place - self._first_limit]
 
     def stop_costly_counts(self) -> None:
         """Stop counting the states of each goal that was evaluated over `MOST_ASKED` times."""
@@ -191,8 +206,8 @@ class Evaluation:
     def case_count(self, law: int) -> int | None:
         """Return on how many combinations of values an invariant was evaluated; None if unknown."""
         pairs = zip(self.law_places, self.laws, strict=True)
-        kinds = sum(predicate.kinds for place, predicate in pairs if place == law)
-        return kinds if self.counts_states else None
+        combinations = sum(predicate.kinds for place, predicate in pairs if place == law)
+        return combinations if self.counts_states else None
 
     def is_bound_hit(self, bound: str) -> bool:
         """Return whether the named bound of the model prevented a step in some state."""
@@ -205,25 +220,41 @@ class Evaluation:
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
         """Check invariants and goals from `start` on; return whether any violation is recorded."""
         layer = rows[start:]
+        self._check_invariants(layer, start)
+        self._check_goals_and_limits(layer)
+        return bool(self.violations)
+
+    def _check_invariants(self, layer: Sequence[Row], start: int) -> None:
+        """Record in `violations` the first state of `layer` that violates each invariant.
+
+        `start` is the index of the layer's first state among all states of the search.
+        """
         for law_index, law in zip(self.law_places, self.laws, strict=True):
-            bad = {ids for ids, holds in law.evaluate_new(layer) if not holds}
-            if bad:
-                first = next(index for index, row in enumerate(layer) if law.inputs_in(row) in bad)
+            violating_inputs = {ids for ids, holds in law.evaluate_new(layer) if not holds}
+            if violating_inputs:
+                first = next(
+                    index
+                    for index, row in enumerate(layer)
+                    if law.inputs_in(row) in violating_inputs
+                )
                 self.violations[law_index] = min(
                     start + first, self.violations.get(law_index, start + first)
                 )
+
+    def _check_goals_and_limits(self, layer: Sequence[Row]) -> None:
+        """Record the goals and limits that states of `layer` satisfy, and add to their counts."""
         self.stop_costly_counts()
         for predicate in self.open_goals():
             if self._is_counting(predicate):
                 states = self.goals[predicate].count_satisfying(layer)
                 self.counts[predicate] += states
-                self.reached |= {predicate} if states else set()
+                if states:
+                    self.reached.add(predicate)
             # An earlier predicate in this loop may have reached the same goal.
             elif self.goal_places[predicate] not in self.reached and any(
                 result for _, result in self.goals[predicate].evaluate_new(layer)
             ):
                 self.mark_reached(predicate)
-        return bool(self.violations)
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,14 +284,20 @@ def finish_and_report(
     stopped_by: str | None,
     trace: Trace | None,
 ) -> Report:
-    """Run the final checks of a search, such as its progress goals, and build its report."""
+    """Run the final checks of a search, such as its progress goals, and build its report.
+
+    `stopped_by` names the limit that ended the search early, if one did. `trace` is the
+    counterexample, if the search found a violation.
+    """
     model = tables.model
     is_searched = stopped_by is None and trace is None
     goal_results = _run_final_checks(tables, limits, whole=is_searched)
     if goal_results is None:
+        # Memory ran out during the final checks.
         stopped_by, goal_results = stopped_by or "memory", ()
     elif is_searched and len(goal_results) < len(progress_goals(model)):
         # The check of the progress goals ended early, for one of these two reasons.
+        # `REQUEST.is_made` is set when a signal, such as Ctrl-C, asks this process to stop.
         stopped_by = "interrupt" if REQUEST.is_made else "max_seconds"
     whole = stopped_by is None and trace is None
     report = Report(
@@ -273,6 +310,7 @@ def finish_and_report(
         laws=(
             *_invariant_reports(tables, judges, whole=whole),
             *(each.law for each in goal_results),
+            # The progress goals are checked in order, so those without a result are the last ones.
             *_unfinished_progress_reports(model)[len(goal_results) :],
         ),
         goals=tuple(_goal_reports(model, judges)),
@@ -357,6 +395,7 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
         _invariant_report(law, tables.check_count[place], broken=place in broken_steps, whole=whole)
         for place, law in enumerate(model.step_laws)
     ]
+    # Add to each report the names of the known violations that the invariant had to tolerate.
     occurred = sorted(tables.occurred)
     laws = [
         replace(law, but_for=tuple(name for law_name, name in occurred if law_name == law.name))
@@ -366,6 +405,8 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
         # Leave out how often the preconditions were met. Symmetry reduction and the rebuilding of a
         # trace both evaluate invariants again, which distorts those counts.
         return tuple(laws)
+    # Add how often each precondition was met. Counting stops at MOST_MET, so a count that has
+    # reached it is only a lower bound.
     return tuple(
         law
         if (met := tables.met.get(law.name)) is None
@@ -377,6 +418,9 @@ def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tu
 def _invariant_report(
     law: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
 ) -> LawReport:
-    """Return the report for one invariant. It holds only if the search saw every state."""
+    """Return the report for one invariant. It holds only if the search saw every state.
+
+    `cases` is the number of distinct inputs on which it was evaluated, or None if that is unknown.
+    """
     verdict: Verdict = "broken" if broken else "holds" if whole else "unfinished"
     return LawReport(law.name, law.clause, law.sentence, verdict, cases)

@@ -2,6 +2,11 @@
 
 A small model is searched in plain Python with nothing to compile. A search that grows beyond
 PLAIN_STATES continues in machine code; verdict, counts and traces are the same.
+
+So every search begins as a plain `Search`, which the functions here call `begun`. A `Compiled`
+search can then take over its states and caches. A model may also bring a search of its own:
+`own_search` is a faster way to the same report, and `reduced_search` is for a model that has too
+many states to visit each.
 """
 
 import gc
@@ -115,6 +120,7 @@ def search(
             error.run = error.run or search_failed_run(model, error, max_seconds)
             raise
     if report.stopped_by == "max_states" and most == model.most_states:
+        # The limit was the model's own and not the caller's, so a new search would stop too.
         return replace(report, stopped_by="its setting most_states", has_given_up=True)
     return report
 
@@ -124,8 +130,9 @@ def search_failed_run(
 ) -> FailedRun | None:
     """Return a shortest run to the values on which a step raised; None if they are unknown.
 
-    This serves the engines that look at many states at once. They search again, for a violation
-    of the invariant that those values never occur, and so stop just before the error.
+    An engine that expands many states at once does not know in which state a rule raised. The error
+    names only the step and the values that it read. So this function searches again, with the
+    invariant that those values never occur. Its counterexample ends just before the error.
     """
     step = next((each for each in model.steps if each.name == error.step), None)
     if step is None or (arguments := error.arguments) is None:
@@ -145,7 +152,8 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
         if options.warn is not None and (options.checkpoint or options.spill):
             options.warn(f"{model.name} is searched in memory, and leaves no checkpoint")
         reduced: Report = model.reduced_search(model, replace(limits, memory=options.memory))
-        gc.collect(0)  # its tables have cycles, and the caller may keep the collector paused
+        # That search leaves reference cycles behind, and the caller may keep the collector paused.
+        gc.collect(0)
         return reduced
     # A model's specialised search supports none of these options.
     may_choose_engine = (
@@ -163,16 +171,21 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
     # Every other search begins in plain Python, and is compiled only if it grows large.
     begun = SymmetricSearch(model, limits) if options.symmetry else Search(model, limits)
     checkpoint = _read_checkpoint(model, options)
-    most = _plain_state_limit(options, begun) if checkpoint is None else checkpoint.plain_states
-    if begun.run(most):
-        # Only a compiled search writes a checkpoint, so the model was larger then.
+    plain_states = (
+        _plain_state_limit(options, begun) if checkpoint is None else checkpoint.plain_states
+    )
+    is_over = begun.run(plain_states)
+    if is_over:
+        # Only a compiled search writes a checkpoint. If the search now ends before it is compiled,
+        # then the model has changed since the checkpoint was written.
         if checkpoint is not None and begun.stopped_by is None:
             raise CheckpointError(_rules_changed_text(model, options))
         return begun.report()
     try:
         run = _try_compiling(begun, options, checkpoint)
         if run is not None:
-            return _run_compiled(run, begun, options, most or 0, checkpoint)
+            return _run_compiled(run, begun, options, plain_states or 0, checkpoint)
+        # There is no machine code, so plain Python searches the rest.
         begun.run()
     except MemoryError:
         begun.stop_out_of_memory()
@@ -232,18 +245,27 @@ def _rules_changed_text(model: Model, options: Options) -> str:
 
 
 def _run_compiled(
-    run: "Compiled", begun: Search, options: Options, most: int, state: Checkpoint | None
+    run: "Compiled",
+    begun: Search,
+    options: Options,
+    plain_states: int,
+    checkpoint: Checkpoint | None,
 ) -> Report:
-    """Run the compiled search to its end, resuming from `state` if given; return its report."""
+    """Run the compiled search to its end, resuming from `checkpoint` if given; return its report.
+
+    `plain_states` is the number of states after which `begun` paused, which checkpoints record.
+    """
     from malachi_model.checker.search.compiled.search import counterexample_of  # noqa: PLC0415 - slow to import, and only for large models
 
     try:
-        _set_up_checkpoints(run, options, most, state)
-        run.run(goes_on=state is not None)
+        _set_up_checkpoints(run, options, plain_states, checkpoint)
+        run.run(goes_on=checkpoint is not None)
+        # The visited set has two halves, and `bounds` says where each layer begins in each half.
+        layer_starts = [sum(starts_in_halves) for starts_in_halves in run.bounds]
         report = finish_and_report(
             run.tables,
             run.judges,
-            SearchSize(run.states, run.transitions, run.depth, [sum(each) for each in run.bounds]),
+            SearchSize(run.states, run.transitions, run.depth, layer_starts),
             engine=run.engine,
             limits=run.limits,
             stopped_by=run.stopped_by,
@@ -278,6 +300,7 @@ def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
         raise llvmlite_error(error) from error
 
     budget = memory_budget(options.memory, options.spill, options.warn)
+    # The estimate is for the full model. Symmetry reduction stores only a fraction of its states.
     budget.presize(0 if options.symmetry else options.expected_states or 0)
     if isinstance(begun, SymmetricSearch):
         from malachi_model.checker.search.compiled.symmetry import CompiledSymmetricSearch  # noqa: PLC0415 - slow to import
@@ -287,18 +310,24 @@ def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
 
 
 def _set_up_checkpoints(
-    run: "Compiled", options: Options, most: int, state: Checkpoint | None
+    run: "Compiled", options: Options, plain_states: int, checkpoint: Checkpoint | None
 ) -> None:
-    """If checkpoints are on, restore the search from `state`, if any, and enable new ones."""
+    """If checkpoints are on, restore the search from `checkpoint`, if any, and enable new ones.
+
+    `plain_states` is the number of states after which the plain search paused. Checkpoints record
+    it, so that a resumed search pauses at the same point and gives its values the same ids.
+    """
     model = run.tables.model
     folder = _subfolder(model, options)
     if folder is None:
         return
     seconds = options.checkpoint_seconds
-    keeper = Keeper(folder, model, most, seconds, is_reduced=options.symmetry)
-    if state is not None:
-        rows = [read_rows(folder, state, partition) for partition in range(len(state.counts))]
-        if not run.resume_from(state, read_calls(folder, state), rows):
+    keeper = Keeper(folder, model, plain_states, seconds, is_reduced=options.symmetry)
+    if checkpoint is not None:
+        rows = [
+            read_rows(folder, checkpoint, partition) for partition in range(len(checkpoint.counts))
+        ]
+        if not run.resume_from(checkpoint, read_calls(folder, checkpoint), rows):
             raise CheckpointError(_rules_changed_text(model, options))
-        keeper.note_resumed(state)
+        keeper.note_resumed(checkpoint)
     run.use_checkpoints(keeper)

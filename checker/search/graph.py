@@ -42,8 +42,10 @@ def equivalence_classes(
     """
     silent = [edge for edge in numbered_edges if seen[edge.source] == seen[edge.target]]
     visible = [edge for edge in numbered_edges if seen[edge.source] != seen[edge.target]]
-    group = _silent_components(len(seen), silent)
-    refiner = _Refiner(group, seen, silent, visible)
+    # Nodes on a cycle of silent edges are always equivalent, so they are treated as one group.
+    group_of_node = _silent_components(len(seen), silent)
+    refiner = _Refiner(group_of_node, seen, silent, visible)
+    # `blocks` has the number of each group's class.
     blocks = refiner.blocks
     while True:
         finer = refiner.refine(blocks)
@@ -51,8 +53,7 @@ def equivalence_classes(
         if max(finer, default=0) == max(blocks, default=0):
             break
         blocks = finer
-    numbers: dict[int, int] = {}
-    return [numbers.setdefault(blocks[each], len(numbers)) for each in group]
+    return _number_distinct(blocks[group] for group in group_of_node)
 
 
 def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[int]:
@@ -60,6 +61,8 @@ def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[i
     leaving: list[list[int]] = [[] for _ in range(nodes)]
     for edge in silent:
         leaving[edge.source].append(edge.target)
+    # `components` takes the targets of all edges in one array, the index at which each node's edges
+    # start in it, and a flag for each node that is to be included. Here all nodes are included.
     starts, targets = array("q", [0]), array("q")
     for found in leaving:
         targets.extend(found)
@@ -82,23 +85,28 @@ class _Refiner:
         silent: Sequence[NumberedEdge],
         visible: Sequence[NumberedEdge],
     ) -> None:
+        """`group` has each node's group, and `seen` has what the observer sees of each node."""
         count = max(group, default=-1) + 1
         self._silent: list[set[int]] = [set() for _ in range(count)]
+        """For each group, the other groups to which a silent edge leads."""
         self._visible: list[set[tuple[str, int]]] = [set() for _ in range(count)]
+        """For each group, the label and the target group of each visible edge."""
         for source, target, _ in silent:
             if group[source] != group[target]:
                 self._silent[group[source]].add(group[target])
         for source, target, label in visible:
             self._visible[group[source]].add((label, group[target]))
         looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
-        numbers: dict[Hashable, int] = {}
-        self.blocks = [numbers.setdefault(looks[each], len(numbers)) for each in range(count)]
+        self.blocks = _number_distinct(looks[each] for each in range(count))
         """The class of each group of nodes. At first, groups that look the same share a class."""
 
     def refine(self, blocks: Sequence[int]) -> list[int]:
-        """Split each class whose members can take different transitions; return the new classes."""
+        """Split each class whose members can take different transitions; return the new classes.
+
+        `blocks` and the result have the number of each group's class.
+        """
         signatures: list[frozenset[tuple[str | None, int]]] = []
-        numbers: dict[Hashable, int] = {}
+        new_classes: dict[Hashable, int] = {}
         finer = []
         for group, block in enumerate(blocks):
             # A group's signature is the labels and classes that it can go to, after any silent
@@ -111,9 +119,10 @@ class _Refiner:
                     # A silent edge leads to a lower number, whose signature is already complete.
                     signature |= signatures[target]
                 else:
+                    # A silent edge into another class counts as a transition without a label.
                     signature.add((None, blocks[target]))
             signatures.append(frozenset(signature))
-            finer.append(numbers.setdefault((block, signatures[-1]), len(numbers)))
+            finer.append(new_classes.setdefault((block, signatures[-1]), len(new_classes)))
         return finer
 
 
@@ -163,12 +172,14 @@ def reachable_graph(
     """Return a model's state graph, or its first layers, with `show` applied to each state."""
     recorded = build_graph(model, max_states=max_states, max_depth=max_depth)
     labels = _EdgeLabels(recorded)
+    # The states are numbered breadth first, and `layers` has the first number at each depth.
     ends = [*recorded.layers[1:], len(recorded.rows)]
     nodes = [
         GraphNode(show(recorded.variables_of(state)), depth)
         for depth, (first, end) in enumerate(zip(recorded.layers, ends, strict=True))
         for state in range(first, end)
     ]
+    # The dict removes duplicate edges, and keeps their order.
     edges = dict.fromkeys(
         GraphEdge(edge.source, edge.target, labels.label(number))
         for number, edge in enumerate(map(recorded.edge, range(len(recorded.targets))))
@@ -182,10 +193,12 @@ class _EdgeLabels:
     def __init__(self, recorded: StateGraph) -> None:
         self._recorded = recorded
         self._labels: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
+        """For a step's index and the ids of the values that it reads, its outcomes' labels."""
 
     def label(self, number: int) -> str:
         """Return the label of the edge with this number."""
         tables, edge = self._recorded.tables, self._recorded.edge(number)
+        # A row is a state, with the id of each variable's value. `tables.values` decodes the ids.
         row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
         key = edge.step, tuple(row[part] for part in reads)
         if key not in self._labels:
@@ -235,15 +248,23 @@ def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = Fa
             raise ModelError(f"{graph.name}: its states have no part named {name!r}")
     seen = [tuple(node.parts[name] for name in parts) for node in graph.nodes]
     numbered_edges = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
-    merged = equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
+    new_number = (
+        equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
+    )
     nodes: dict[int, GraphNode] = {}
-    for node, number, values in zip(graph.nodes, merged, seen, strict=True):
-        known = nodes.get(number, GraphNode(dict(zip(parts, values, strict=True)), node.depth, 0))
-        nodes[number] = replace(known, states=known.states + node.states)
+    for node, number, values in zip(graph.nodes, new_number, seen, strict=True):
+        merged_node = nodes.get(
+            number, GraphNode(dict(zip(parts, values, strict=True)), node.depth, 0)
+        )
+        nodes[number] = replace(merged_node, states=merged_node.states + node.states)
     edges = dict.fromkeys(
-        GraphEdge(merged[source], merged[target], label if seen[source] != seen[target] else UNSEEN)
+        GraphEdge(
+            new_number[source],
+            new_number[target],
+            label if seen[source] != seen[target] else UNSEEN,
+        )
         for source, target, label in numbered_edges
-        if merged[source] != merged[target]
+        if new_number[source] != new_number[target]
     )
     return Graph(graph.name, tuple(nodes.values()), tuple(edges), graph.is_whole)
 
@@ -261,10 +282,10 @@ def _state_key(parts: Parts) -> Hashable:
 
 def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
     """Return the subgraph of the nodes with the indices `places`, renumbered in that order."""
-    numbers = {index: number for number, index in enumerate(places)}
-    kept = (edge for edge in graph.edges if edge.source in numbers and edge.target in numbers)
+    new_number = {index: number for number, index in enumerate(places)}
+    kept = (edge for edge in graph.edges if edge.source in new_number and edge.target in new_number)
     edges = tuple(
-        GraphEdge(numbers[edge.source], numbers[edge.target], edge.label) for edge in kept
+        GraphEdge(new_number[edge.source], new_number[edge.target], edge.label) for edge in kept
     )
     nodes = tuple(graph.nodes[index] for index in places)
     return replace(graph, nodes=nodes, edges=edges)
@@ -304,9 +325,10 @@ def as_dot(graph: Graph) -> str:
     lines = [f"digraph {_quote_for_dot(graph.name)} {{", "  node [shape=box];"]
     for number, node in enumerate(graph.nodes):
         texts = [f"{name}: {text}" for name, text in _formatted_variables(node).items()]
-        label = texts if len(texts) <= MOST_PARTS_SHOWN else [str(number)]
+        fits = len(texts) <= MOST_PARTS_SHOWN
+        label = texts if fits else [str(number)]
         border = " peripheries=2" if node.depth == 0 else ""
-        tooltip = "" if label is texts else f" tooltip={_quote_for_dot(*texts)}"
+        tooltip = "" if fits else f" tooltip={_quote_for_dot(*texts)}"
         lines.append(f"  {number} [label={_quote_for_dot(*label)}{border}{tooltip}];")
     lines += [
         f"  {edge.source} -> {edge.target} [label={_quote_for_dot(edge.label)}];"

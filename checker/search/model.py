@@ -4,6 +4,9 @@ A state consists of named variables, which the code calls *parts*. A *step* is a
 concrete participants. It declares the parts that it reads and writes, is called with the values
 that it reads, and returns all possible outcomes. Values are immutable and hash by content; rules
 and invariants are pure functions.
+
+The code calls an invariant a *law*. Its `sentence` states it in words for the reader of a report,
+and its `clause` is the id of the rule in the specification that it checks, such as `ROL-3`.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence

@@ -15,6 +15,14 @@ is disabled in B, the loop is fair, and is reported as a *lasso*: a path, follow
 A step that changes nothing counts as disabled, and a run may stay in a state in which no fair step
 is enabled. `owed` marks the states from which a goal is required. States and edges are numbered,
 and the computations are vectorised over all edges.
+
+In a `StateGraph`, the states are numbered breadth first, so a lower number is never deeper. The
+edges of state `s` have the numbers from `starts[s]` up to `starts[s + 1]`. For each edge, `targets`
+has the state that it leads to, and `steps` and `outcomes` have the indices of its step and outcome.
+`require_time` raises OutOfTimeError once the time limit has passed.
+
+A `LawReport` (named `law`) is the result for one goal. Each counterexample is replayed with the
+model's rules by a function `traces.confirm_...`, which raises if the replay disagrees.
 """
 
 from collections import deque
@@ -88,21 +96,24 @@ class EdgeArrays:
         self._require_time = require_time
         self.starts, self.targets = _copy_to_numpy(starts), _copy_to_numpy(targets)
         self._compact = starts, targets
+        """The original arrays, which the plain Python code of Tarjan's algorithm reads."""
         self.states = len(starts) - 1
         self.sources = np.repeat(np.arange(self.states), np.diff(self.starts))
+        """For each edge, the state that it leaves."""
         self.is_move = self.sources != self.targets
         """For each edge, whether it changes the state."""
 
     def reach_flags(self, goals: bytearray) -> bytearray:
         """Return a flag (0 or 1) for each state: whether a goal state is reachable from it."""
         # Sort the edges by their targets, which gives the reversed graph, and search that.
-        order = np.argsort(self.targets, kind="stable")
-        first = np.searchsorted(self.targets[order], np.arange(self.states + 1))
+        edges_by_target = np.argsort(self.targets, kind="stable")
+        incoming_starts = np.searchsorted(self.targets[edges_by_target], np.arange(self.states + 1))
         reach = _bool_array(goals)
         frontier = np.flatnonzero(reach)
         while frontier.size:
             self._require_time()
-            sources = self.sources[order[_outgoing_edges(first, frontier)]]
+            incoming = edges_by_target[_outgoing_edges(incoming_starts, frontier)]
+            sources = self.sources[incoming]
             frontier = np.unique(sources[~reach[sources]])
             reach[frontier] = True
         return bytearray(reach.tobytes())
@@ -111,7 +122,10 @@ class EdgeArrays:
         """Return the shortest goal-avoiding paths from the states that must reach the goal.
 
         `avoiding` flags the states that do not satisfy the goal, and `owed` those from which it
-        must be reached. A path's distance starts at the depth of its first state, plus one.
+        must be reached. `layers` has the number of the first state at each depth.
+
+        A path's distance starts at the depth of its first state, plus one. So the distances compare
+        whole runs from the initial state, and the nearest state has the shortest counterexample.
         """
         inside = _bool_array(avoiding)
         start_states = np.flatnonzero(inside & _bool_array(owed))
@@ -125,14 +139,15 @@ class EdgeArrays:
         # A breadth-first search in which each start state joins when its own distance is reached.
         while edges.size or distance <= start_distances.max(initial=-1):
             self._require_time()
-            new_starts = start_states[
-                slice(*np.searchsorted(start_distances, (distance, distance + 1)))
-            ]
+            # Add the start states at this distance, unless a shorter path has reached them.
+            first, end = np.searchsorted(start_distances, (distance, distance + 1))
+            new_starts = start_states[first:end]
             new_starts = new_starts[paths.edge[new_starts] == NEVER]
             paths.edge[new_starts] = BEGINS
+            # `edges` leave the previous frontier. Keep those that lead to an unreached state.
             edges = edges[paths.edge[self.targets[edges]] == NEVER]
             # If several edges lead to one state, the last one written wins. Reverse them, so that
-            # this is the lowest.
+            # the edge with the lowest number wins.
             paths.edge[self.targets[edges[::-1]]] = edges[::-1]
             frontier = np.unique(np.concatenate((new_starts, self.targets[edges])))
             paths.distance[frontier] = distance
@@ -180,21 +195,25 @@ class EdgeArrays:
 
         It can if each weakly fair step is taken inside the component, or is disabled in one of its
         states.
+
+        `component` has each state's component, or -1 for none, and `steps` has each edge's step.
         """
-        count = int(component.max(initial=-1)) + 1
-        size = np.bincount(component[component >= 0], minlength=count)
-        step = np.asarray(steps)
+        component_count = int(component.max(initial=-1)) + 1
+        states_per_component = np.bincount(component[component >= 0], minlength=component_count)
+        step_of_edge = np.asarray(steps)
         is_relevant = self.is_move & (component[self.sources] >= 0)
-        fair = np.ones(count, np.bool_)
+        fair = np.ones(component_count, np.bool_)
         for fair_step in sorted(fair_steps):
             self._require_time()
-            edges = np.flatnonzero(is_relevant & (step == fair_step))
+            edges = np.flatnonzero(is_relevant & (step_of_edge == fair_step))
             sources = self.sources[edges]
-            enabled = np.bincount(component[np.unique(sources)], minlength=count)
-            taken = np.zeros(count, np.bool_)
+            # For each component: in how many states the step is enabled, and whether some edge of
+            # the step stays inside the component.
+            enabling_states = np.bincount(component[np.unique(sources)], minlength=component_count)
+            taken = np.zeros(component_count, np.bool_)
             stays = component[sources] == component[self.targets[edges]]
             taken[component[sources[stays]]] = True
-            fair &= (enabled < size) | taken
+            fair &= (enabling_states < states_per_component) | taken
         return fair
 
 
@@ -202,6 +221,10 @@ def nearest_fair_state(component: Numbers, fair: Marks, paths: PathTree | None) 
     """Return the nearest state of a strongly connected component where a fair run can stay.
 
     On a tie the lowest state wins. Returns None if there is no such component.
+
+    `component` has each state's component, or -1 for none, and `fair` has a flag for each
+    component. The distances are those of `paths`. Without `paths`, the lowest state is the nearest
+    one.
     """
     states = np.flatnonzero(component >= 0)
     states = states[fair[component[states]]]
@@ -249,6 +272,7 @@ class FairRuns:
             for place, step in enumerate(model.steps)
             if step.name in model.fair or step.rule_name in model.fair
         )
+        """The indices of the weakly fair steps."""
 
     def find_lasso(self, avoiding: bytearray, owed: bytearray | None) -> Lasso | None:
         """Return a fair run that from some point on never reaches a goal, or None.
@@ -284,18 +308,21 @@ class FairRuns:
     def _path_to_cycle(self, entry: int, paths: PathTree | None) -> list[int]:
         """Return the edges of a path from the initial state to `entry`, where a cycle begins.
 
-        If `paths` is given, it supplies the last edges: the shortest way there without the goal.
+        If `paths` is given, the path first goes to a state from which the goal is required. From
+        there it follows `paths`, and so avoids the goal.
         """
-        within: list[int] = []
+        avoiding_edges: list[int] = []
+        # Follow `paths` backward, until the negative marker BEGINS shows a start state.
         while paths is not None and paths.edge[entry] >= 0:
-            within.append(int(paths.edge[entry]))
-            entry = self._graph.edge(within[-1]).source
-        return self._graph.path_to(entry) + within[::-1]
+            avoiding_edges.append(int(paths.edge[entry]))
+            entry = self._graph.edge(avoiding_edges[-1]).source
+        return self._graph.path_to(entry) + avoiding_edges[::-1]
 
     def _fair_cycle(self, entry: int, inside: set[int]) -> list[int]:
         """Return a cycle through `entry` on which every fair step is taken or disabled.
 
-        The cycle is empty if the run may stay in `entry`.
+        The cycle stays within `inside`, the states of the component of `entry`. It is empty if the
+        run may stay in `entry`.
         """
         cycle: list[int] = []
         # The fair steps that have been enabled all along the cycle so far, and were never taken.
@@ -333,7 +360,10 @@ class FairRuns:
         return []
 
     def _path_from_parents(self, state: int, edge_into: dict[int, int]) -> list[int]:
-        """Return the edges that lead to `state`, given the edge into each visited state."""
+        """Return the edges that lead to `state`, given the edge into each visited state.
+
+        The state in which the path begins has -1 in place of an edge.
+        """
         path: list[int] = []
         while edge_into[state] >= 0:
             path.append(edge_into[state])
@@ -359,6 +389,7 @@ def check_progress(
     with suppress(OutOfTimeError):
         graph = build_graph(model) if searched is None else graph_from_tables(searched, limits)
         for name, goal in progress_goals(model):
+            # An interrupt sets `REQUEST.is_made`, and may have left the graph incomplete.
             if REQUEST.is_made or not graph.is_whole:
                 break
             results.append(_check_goal(graph, name, goal))
@@ -367,15 +398,19 @@ def check_progress(
 
 def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) -> GoalResult:
     """Check one liveness goal, or dead ends; return the verdict with any counterexample."""
+    # A counterexample contains this report. It is replaced below if none is found.
     law = LawReport(name, goal.clause, goal.sentence, "broken")
     if isinstance(goal, Accepting):
         trace = _dead_end_trace(graph, goal, law)
         met = None
     else:
         owed = _goal_required_flags(graph, goal)
-        met = len(graph.starts) - 1 if owed is None else sum(owed)
+        # The report says from how many states the goal is required.
+        state_count = len(graph.starts) - 1
+        met = state_count if owed is None else sum(owed)
         find_trace = _unreachable_trace if goal.kind == "possible" else _lasso_trace
         trace = find_trace(graph, goal, owed, law)
+        # `but_for` lists the known bugs that excuse a failure of this goal.
         if trace is not None and goal.but_for:
             return _check_with_excuses(graph, name, goal)
     if trace is None:
@@ -384,7 +419,11 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
 
 
 def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
-    """Check a failed progress goal again, and let the states of known bugs count as reaching it."""
+    """Check a failed progress goal again, and let the states of known bugs count as reaching it.
+
+    `goal.but_for` has the name of each known bug, with a predicate that detects it in a state. The
+    result names those bugs that some state shows.
+    """
     known_bugs = {
         bug: shows_bug
         for bug, shows_bug in goal.but_for
@@ -455,6 +494,10 @@ def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | N
 def _trace_of_edges(
     graph: StateGraph, path: list[int], law: LawReport, *, loop: int | None = None, remark: str
 ) -> Trace:
-    """Turn a path of edge numbers from the initial state into a counterexample for `law`."""
+    """Turn a path of edge numbers from the initial state into a counterexample for `law`.
+
+    `loop` is the number of edges before the cycle, if the run has one. `remark` tells the reader
+    what happens after the last step.
+    """
     moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in path]
     return traces.trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)

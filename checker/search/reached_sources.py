@@ -1,8 +1,9 @@
 """Finds the source files of the checker that a module can reach through its imports.
 
-The cache hashes a model in memory, but not the code that searches it. It has the text of these
-files in its key instead. The imports are read from the text, so one inside a function counts too,
-whether or not it has run.
+The cache of verdicts must not reuse a result after the checker's code has changed. It hashes the
+model as it is in memory, but that hash leaves out the code that searches the model. So the cache
+also puts the text of these files into its key. The imports are read from the text, so an import
+inside a function counts too, whether or not it has run.
 """
 
 import os
@@ -18,11 +19,12 @@ MENTION = re.compile(rb"(malachi_model\.checker\b[\w.]*)(?: import (\((?:#.*|[^)
 def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
     """Return the content of each file in the folder `checker` that `module` can reach.
 
-    A model may come from any file in the module's part of the checker, such as `model/`. Where such
-    a file keeps code out of the model's hash with `_CACHE_IGNORES`, it counts as reached as well.
-    Raises OSError.
+    A file can list in `_CACHE_IGNORES` globals that the hash of a model leaves out. An edit of
+    those would go unnoticed, so such a file counts as reached if it is in the same area as
+    `module`. An area is a folder directly below `checker`, such as `model/`. Raises OSError.
     """
     files = dict(_modules_in(checker))
+    # For example, the area of `malachi_model.checker.model.x` is `malachi_model.checker.model.`.
     area = ".".join(module.split(".")[:3]) + "."
     texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(area)}
     waiting = [module, *(name for name, text in texts.items() if b"\n_CACHE_IGNORES" in text)]
@@ -35,7 +37,9 @@ def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
         seen.add(name)
         waiting.append(name.rpartition(".")[0])  # Python runs a module's package first
         if name in files:
-            text = found[files[name]] = texts.get(name) or files[name].read_bytes()
+            # The files of the area have been read already.
+            text = texts.get(name) or files[name].read_bytes()
+            found[files[name]] = text
             waiting += _mentioned_names(text)
     return found
 

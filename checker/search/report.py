@@ -1,4 +1,8 @@
-"""The report of a search, its progress updates, its limits and its errors."""
+"""The report of a search, its progress updates, its limits and its errors.
+
+The code calls an invariant a *law*. Its `sentence` states it in words, and its `clause` is the id
+of the rule in the specification that it checks. A *progress goal* is a liveness property.
+"""
 
 import gc
 import time
@@ -19,7 +23,11 @@ SAMPLED_COORDINATOR = "the coordinator"
 
 
 def _pickle_as_shared(value: Any) -> tuple[object, ...]:  # noqa: ANN401 - any frozen dataclass
-    """Make equal values unpickle as one object. A check reads thousands, and many are repeats."""
+    """Serve as a dataclass's `__reduce__`, so that equal values are unpickled as one object.
+
+    It tells pickle to rebuild the value by calling `_shared` with its class and its fields. A check
+    reads thousands of these values from cached reports, and many of them are equal.
+    """
     return _shared, (type(value), *(getattr(value, each.name) for each in fields(value)))
 
 
@@ -173,7 +181,10 @@ class Report:
 
     @property
     def but_for(self) -> tuple[str, ...]:
-        """The names of all known violations that occurred, in numeric order: F6 before F39."""
+        """The names of all known violations that occurred, in numeric order: F6 before F39.
+
+        These are violations that an invariant tolerates, because they come from a known bug.
+        """
         names = {name for law in self.laws for name in law.but_for}
         return tuple(sorted(names, key=lambda name: (len(name), name)))
 
@@ -184,6 +195,7 @@ class Report:
             f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"
         ]
         if self.verdict == "unfinished" or sentences:
+            # The search ended early, so a goal or rule that it has not met may still be reachable.
             return tuple(sentences)
         sentences += [
             f"the goal {goal.name} is never reached" for goal in self.goals if not goal.reached
@@ -290,7 +302,7 @@ class Limits:
 
     def passed(self, states: int) -> str | None:
         """Return the name of the limit that the search has exceeded, `interrupt`, or None."""
-        if REQUEST.is_made:
+        if REQUEST.is_made:  # a signal, such as Ctrl-C, has asked this process to stop
             return "interrupt"
         if self.max_states is not None and states > self.max_states:
             return "max_states"
@@ -331,5 +343,5 @@ STUCK = "From here no step leads on."
 
 def progress_goals(model: Model) -> tuple[tuple[str, ProgressGoal | Accepting], ...]:
     """Return a model's progress goals with their names, followed by its dead-end check."""
-    rest = () if model.accepting is None else ((NO_DEAD_END, model.accepting),)
-    return (*((goal.name, goal) for goal in model.progress), *rest)
+    dead_end_check = () if model.accepting is None else ((NO_DEAD_END, model.accepting),)
+    return (*((goal.name, goal) for goal in model.progress), *dead_end_check)

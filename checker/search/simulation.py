@@ -7,6 +7,11 @@ is shrunk to a short one. Walks are a sample, so finding no violation proves not
 A state is a *row*: a tuple with the id of each state variable's value. `entries` has, for each
 step, its index and its outcomes in that state, or None if it is disabled. A `Choice` is a move: the
 index of a step, and the index of one of its outcomes. The code calls an invariant a *law*.
+
+`Tables` gives the values their ids, and runs the rules. Whenever it runs a rule, it also checks the
+step invariants on all outcomes, and appends each violation to its list `breaches`. A step's outcome
+is an `Update`: the positions that it writes in a row, and their new value ids. A *dead end* is a
+state that no step changes, and that is not one of the model's `Accepting` states.
 """
 
 import random
@@ -37,6 +42,7 @@ from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.shrinking import Shrinker
 
 Broken = Law | StepLaw | Accepting
+"""What a walk can violate: a state invariant, a step invariant, or the absence of dead ends."""
 
 
 def violation_report(broken: Broken) -> LawReport:
@@ -47,23 +53,27 @@ def violation_report(broken: Broken) -> LawReport:
 
 def is_terminal(row: Row, entries: Entries) -> bool:
     """Return whether no step can change a state. `entries` has each step's outcomes there."""
-    changes = (change for entry in filter(None, entries) for change in entry[1])
+    changes = (change for _, outcomes in filter(None, entries) for change in outcomes)
     return all(
         row[position] == value
         for change in changes
-        for position, value in zip(*change, strict=True)
+        for position, value in zip(change.positions, change.ids, strict=True)
     )
 
 
 def state_after(row: Row, entries: Entries, choice: Choice) -> Row:
     """Return the state that results from the chosen step and outcome."""
-    return apply_update(row, step_outcomes(entries, choice[0])[choice[1]])
+    step, outcome = choice
+    return apply_update(row, step_outcomes(entries, step)[outcome])
 
 
 def step_outcomes(entries: Entries, step: int) -> tuple[Update, ...]:
     """Return one step's outcomes from `entries`, which has those of all steps in a state."""
     entry = entries[step]
-    return () if entry is None else entry[1]
+    if entry is None:
+        return ()
+    _, outcomes = entry
+    return outcomes
 
 
 class WalkMonitor:
@@ -79,8 +89,9 @@ class WalkMonitor:
             (law, StateTest(tables, f"the invariant {law.name}", law.holds, law.reads))
             for law in model.laws
         ]
+        """Each state invariant, paired with a cached test that evaluates it on a row."""
         self._affected_laws = [
-            [each for each in self._laws if set(written) & set(each[1].positions)]
+            [(law, test) for law, test in self._laws if set(written) & set(test.positions)]
             for written in tables.step_writes
         ]
         """For each step, the invariants that read a variable that the step writes."""
@@ -88,6 +99,7 @@ class WalkMonitor:
             goal.name: StateTest(tables, f"the goal {goal.name}", goal.reached, goal.reads)
             for goal in model.goals
         }
+        """The tests of the goals that no state has reached yet, by the goals' names."""
         accepting = model.accepting
         self._accepting = (
             None
@@ -117,7 +129,11 @@ class WalkMonitor:
         )
 
     def step_violation(self, row: Row) -> tuple[StepLaw, Choice] | None:
-        """Return the first recorded violation of a step invariant from this state, or None."""
+        """Return the first recorded violation of a step invariant from this state, or None.
+
+        A violation is recorded with the values that its step read, and applies to every state with
+        these values.
+        """
         for violation in self.tables.breaches:
             reads = self.tables.step_reads[violation.step]
             if tuple(row[part] for part in reads) == violation.read_ids:
@@ -147,12 +163,14 @@ class WalkShrinker:
             if isinstance(broken, Law)
             else None
         )
+        """The test of the violated invariant if that is a state invariant, and otherwise None."""
         self._moves_left = MOST_MOVES
 
     def shrink(self, run: Sequence[Choice]) -> list[Choice]:
         """Return a shorter run that breaks the same invariant, or this run without its cycles."""
         best = self._replay(run)
         assert best is not None, "a run that broke an invariant breaks it again"
+        # The shrinker removes stretches of moves, and keeps each candidate that `_replay` accepts.
         return list(Shrinker(best, self._replay, lambda: self._moves_left > 0).shrink())
 
     def _replay(self, run: Sequence[Choice]) -> list[Choice] | None:
@@ -164,7 +182,9 @@ class WalkShrinker:
         for choice in run:
             if self._is_broken_in_state(path.row, path.entries):
                 return path.choices
-            if choice[1] < len(step_outcomes(path.entries, choice[0])):
+            step, outcome = choice
+            is_possible = outcome < len(step_outcomes(path.entries, step))
+            if is_possible:
                 if self._is_broken_by_move(path.row, choice):
                     return [*path.choices, choice]
                 self._moves_left -= 1
@@ -181,10 +201,11 @@ class WalkShrinker:
         """Return whether the search has recorded that this move breaks the run's step invariant."""
         if not isinstance(self._broken, StepLaw):
             return False
-        reads = self._monitor.tables.step_reads[choice[0]]
+        step, outcome = choice
+        reads = self._monitor.tables.step_reads[step]
         read_ids = tuple(row[part] for part in reads)
         return any(
-            (violation.step, violation.outcome, violation.read_ids) == (*choice, read_ids)
+            (violation.step, violation.outcome, violation.read_ids) == (step, outcome, read_ids)
             and self._monitor.tables.model.step_laws[violation.law] is self._broken
             for violation in self._monitor.tables.breaches
         )
@@ -196,15 +217,19 @@ class AcyclicRun:
     def __init__(self, monitor: WalkMonitor) -> None:
         self._successors = monitor.successors
         self.row = monitor.tables.initial
+        # `outcomes_in` reuses the outcomes in the previous state. `nothing` says there is none.
         self.entries = self._successors.outcomes_in(self.row, *self._successors.nothing)
         self.choices: list[Choice] = []
         self._rows = [self.row]
+        """The states of the run. Move number i leads from state i to state i + 1."""
         self._positions = {self.row: 0}
+        """The index of each state in `_rows`."""
 
     def take_move(self, choice: Choice) -> None:
         """Take the chosen step and outcome; if that revisits a state, drop the cycle."""
         self.row = state_after(self.row, self.entries, choice)
-        self.entries = self._successors.outcomes_in(self.row, self.entries, choice[0])
+        step, _ = choice
+        self.entries = self._successors.outcomes_in(self.row, self.entries, step)
         self.choices.append(choice)
         position = self._positions.get(self.row)
         if position is None:
@@ -278,6 +303,7 @@ def simulate(
         found = walker.walk(_walk_rng(seed, number))
         if progress is not None:
             progress(walker.walks, walker.steps)
+    # Repeat a sample of the rule calls. This raises ModelError if a rule is not deterministic.
     walker.monitor.tables.watch.repeat_calls()
     return walker.report(seed, found)
 
@@ -301,6 +327,7 @@ class _RandomWalker:
     def __init__(self, model: Model, most_steps: int, max_seconds: float | None) -> None:
         self.monitor = WalkMonitor(Tables(model))
         self.walks = self.steps = self.rests = 0
+        """The numbers of walks, of their steps, and of walks that ended with no step enabled."""
         self._longest: list[Choice] = []
         self._model, self._most_steps, self._max_seconds = model, most_steps, max_seconds
         self._started = time.perf_counter()
@@ -316,8 +343,11 @@ class _RandomWalker:
         try:
             found = self._walk_to_violation(rng, run)
         except ModelError as error:
-            with suppress(ModelError):  # a rule that is not deterministic has no such run
-                moves = trace_of_moves(self._model, run, LawReport("", "", "", "broken")).moves
+            # Replay the walk to get the labels of its moves, so that the error can show them. If a
+            # rule is not deterministic, the replay may fail, and the error then shows no run.
+            with suppress(ModelError):
+                unused_report = LawReport("", "", "", "broken")
+                moves = trace_of_moves(self._model, run, unused_report).moves
                 error.run = failed_run(self._model, (each.label for each in moves), error)
             raise
         self._longest = max(self._longest, run, key=len)
@@ -328,6 +358,7 @@ class _RandomWalker:
         self.walks += 1
         successors = self.monitor.successors
         row, step = self.monitor.tables.initial, None
+        # `outcomes_in` reuses the outcomes in the previous state. `nothing` says there is none.
         entries = successors.outcomes_in(row, *successors.nothing)
         while True:
             found = self._violation_at(row, entries, step, run)
@@ -339,13 +370,13 @@ class _RandomWalker:
                 return None
             run.append(choice)
             self.steps += 1
-            step = choice[0]
+            step, _ = choice
             row = state_after(row, entries, choice)
             entries = successors.outcomes_in(row, entries, step)
 
     def _draw_move(self, rng: random.Random, entries: Entries) -> Choice | None:
         """Pick an enabled step and one of its outcomes at random, or None if no step is enabled."""
-        enabled = [entry[0] for entry in entries if entry]
+        enabled = [step for step, _ in filter(None, entries)]
         if not enabled:
             return None
         step = enabled[_random_below(rng, len(enabled))]
@@ -354,13 +385,17 @@ class _RandomWalker:
     def _violation_at(
         self, row: Row, entries: Entries, step: int | None, run: list[Choice]
     ) -> FailingWalk | None:
-        """Return a violation in the state `row` or in a step from it; `run` leads to `row`."""
+        """Return a violation in the state `row` or in a step from it; `run` leads to `row`.
+
+        `step` is the last step of `run`, or None in the initial state.
+        """
         law = self.monitor.state_violation(row, step)
         if law is not None:
             return FailingWalk(law, run)
         violation = self.monitor.step_violation(row)
         if violation is not None:
-            return FailingWalk(violation[0], [*run, violation[1]])
+            step_law, violating_move = violation
+            return FailingWalk(step_law, [*run, violating_move])
         if self._model.accepting is not None and self.monitor.is_dead_end(row, entries):
             return FailingWalk(self._model.accepting, run)
         return None

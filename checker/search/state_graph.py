@@ -4,6 +4,10 @@ The edges are in compressed sparse row form, which needs no object for each edge
 `starts` = [0, 2, 3] and `targets` = [0, 1, 0] mean that state 0 has edges to 0 and 1, and that
 state 1 has an edge to 0. A state is stored as a *row*: a tuple with the id of each variable's
 value.
+
+`Tables` gives the values their ids, and runs the rules. `Successors` caches the results, and
+returns a state's `Entries`: for each step, None if it is disabled, or else its index and its
+outcomes. An outcome lists the positions that it writes in a row, and their new value ids.
 """
 
 import sys
@@ -46,8 +50,11 @@ class StateGraph:
         no edges.
         """
         self.steps = array("l")
+        """For each edge, the index of its step in the model."""
         self.outcomes = array("l")
+        """For each edge, the index of its outcome among those of its step."""
         self.targets = array("q")
+        """For each edge, the state that it leads to."""
         self.is_whole = True
         """Whether the graph contains every reachable state and edge."""
 
@@ -95,7 +102,9 @@ def build_graph(
     states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
-    builder = _Builder(StateGraph(tables), tables.new_step_cache(), StopFlag())
+    # Nobody sets this new flag, so only the two limits can leave the graph incomplete.
+    never_stop = StopFlag()
+    builder = _Builder(StateGraph(tables), tables.new_step_cache(), never_stop)
     return _expand_all(builder, max_states, max_depth)
 
 
@@ -121,6 +130,7 @@ def _expand_all(builder: "_Builder", max_states: int | None, max_depth: int | No
             builder.expand_layer()
             if builder.frontier:
                 graph.layers.append(layer_start)
+    # Give each state that was not expanded an empty range of edges.
     unexpanded = len(graph.rows) + 1 - len(graph.starts)
     graph.starts.extend([len(graph.targets)] * unexpanded)
     return graph
@@ -131,6 +141,7 @@ class _Builder:
 
     def __init__(self, graph: StateGraph, successors: Successors[Entry], stop: StopFlag) -> None:
         self._stop = stop
+        """A flag whose `is_made` becomes true when the user interrupts the command."""
         self.graph = graph
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
@@ -139,17 +150,25 @@ class _Builder:
         The parent's outcomes are reused for those steps whose inputs did not change.
         """
         self._index = {graph.tables.initial: 0}
+        """The number of each state found so far."""
 
     def expand_layer(self) -> None:
-        """Record the outgoing edges of each state in the last layer."""
+        """Record the outgoing edges of each state in the last layer.
+
+        The new states become the frontier. After an interrupt, the frontier is left empty and the
+        graph is marked as incomplete.
+        """
         layer, self.frontier = self.frontier, []
-        for state, (before, moved) in enumerate(layer, self.graph.layers[-1]):
+        for state, (parent_entries, incoming_step) in enumerate(layer, self.graph.layers[-1]):
             if self._stop.is_made:
                 self.graph.is_whole, self.frontier = False, []
                 return
             if state % STATES_BETWEEN_LOOKS == 0:
                 self.graph.require_time()
-            self._expand(state, self._successors.outcomes_in(self.graph.rows[state], before, moved))
+            self._expand(
+                state,
+                self._successors.outcomes_in(self.graph.rows[state], parent_entries, incoming_step),
+            )
 
     def _expand(self, state: int, entries: Entries) -> None:
         """Add a state's outgoing edges, given its steps' outcomes, and queue the new states."""
@@ -164,6 +183,7 @@ class _Builder:
                 if target is None:
                     target = index[after] = len(graph.rows)
                     graph.rows.append(after)
+                    # This is the number of the edge that is appended below.
                     graph.parents.append(len(graph.targets))
                     self.frontier.append((entries, step))
                 graph.steps.append(step)
@@ -181,7 +201,8 @@ def components(
     """Return the number of each node's strongly connected component, or -1 outside the region.
 
     The edges of node `n` are `targets[starts[n]:starts[n + 1]]`; edges that leave the region are
-    ignored. An edge between components leads to the one with the lower number.
+    ignored. `region` has a flag (0 or 1) for each node. An edge between components leads to the one
+    with the lower number. `require_time` is called now and then, and may raise to end the work.
     """
     return _Tarjan(starts, targets, region, require_time).run()
 
@@ -199,9 +220,11 @@ class _Tarjan:
         self._require_time = require_time
         self._starts, self._targets, self._region = starts, targets, region
         self._component = array("q", [-1]) * len(region)
+        """Each node's component, or -1 as long as it has none."""
         self._low = array("q", [0]) * len(region)
         """Each node's low-link value in Tarjan's algorithm, or 0 if the node is not visited yet."""
         self._stack: list[int] = []
+        """The visited nodes that have no component yet, in the order of their visits."""
         self._visits = 0
         self._component_count = 0
 

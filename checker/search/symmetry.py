@@ -13,6 +13,12 @@ symmetric. A counterexample is the same as the one that the full search finds.
 
 A *part* is a state variable. Each of its values has a number, the value's id, and a state is a
 tuple of such ids (a row).
+
+This module extends three classes of the plain search. `Tables` *interns* values, which means that
+it gives each an id, and runs the model's functions on ids. `Evaluation` checks the invariants
+(*laws*) and goals, each of which is a `Property`: a predicate with the variables that it reads.
+`Search` is the breadth-first search. It keeps the states in `rows`, in the order of discovery, and
+calls a violation of a step invariant a *breach*.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -53,11 +59,13 @@ class Permutation:
     parts: IndexMap
     """For each state variable, the variable that its value moves to."""
     steps: IndexMap
+    """For each step, the index of its counterpart."""
     known: list[list[int]] = field(init=False)
     """For each state variable and value id, the id of the renamed value in the target variable."""
     sources: IndexMap = field(init=False)
     """For each state variable, the variable that its value comes from: the inverse of `parts`."""
     _whole: RenamingPlan = field(init=False)
+    """The plan that renames a whole state."""
 
     def __post_init__(self) -> None:
         self.known = [[] for _ in self.parts]
@@ -68,7 +76,8 @@ class Permutation:
     def plan_for(self, parts: Sequence[int], to: Sequence[int]) -> RenamingPlan:
         """Return instructions for applying this permutation to some of the state variables.
 
-        The input has the value ids of the variables `parts`, and the result those of `to`.
+        The input has the value ids of the variables `parts`, and the result those of `to`. The plan
+        shares the lists in `known`, so it also covers the values that are found later.
         """
         positions = {part: position for position, part in enumerate(parts)}
         sources = (self.sources[part] for part in to)
@@ -110,8 +119,10 @@ class SymmetryGroup(NamedTuple):
     """`products[i][d]` is the index of permutation `i` followed by generator `d`."""
 
     def is_own_inverse(self, declared: int) -> bool:
-        """Return whether a declared permutation is its own inverse."""
-        return self.products[self.products[0][declared]][declared] == 0
+        """Return whether applying the generator with the index `declared` twice changes nothing."""
+        identity = 0
+        applied_once = self.products[identity][declared]
+        return self.products[applied_once][declared] == identity
 
 
 def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> SymmetryGroup:
@@ -120,18 +131,20 @@ def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> Symmetry
     This is a breadth-first search from the identity, which appends one generator at a time. A
     permutation is a triple of index maps: for the state variables, the steps and the names.
     """
-    names = len(declared[0].names) if declared else 0
-    sizes = len(model.initial), len(model.steps), names
+    name_count = len(declared[0].names) if declared else 0
+    sizes = len(model.initial), len(model.steps), name_count
     identity = tuple(tuple(range(size)) for size in sizes)
-    found, made_of, products = {identity: 0}, [(0, 0)], list[list[int]]()
+    found = {identity: 0}  # the index of each permutation
+    made_of = [(0, 0)]  # the identity is not built from anything, so its entry is never used
+    products: list[list[int]] = []
     waiting = [identity]
     for number, first in enumerate(waiting):
         products.append([])
         for generator_index, generator in enumerate(declared):
             then = generator.permutation.parts, generator.permutation.steps, generator.names
             composed = tuple(
-                tuple(moved[index] for index in indices)
-                for moved, indices in zip(then, first, strict=True)
+                tuple(generator_map[index] for index in first_map)
+                for generator_map, first_map in zip(then, first, strict=True)
             )
             if composed not in found:
                 found[composed] = len(waiting)
@@ -170,6 +183,7 @@ class ClosedTables(Tables):
             (each, self.group.is_own_inverse(number)) for number, each in enumerate(declared)
         )
         """Each declared permutation, paired with whether it is its own inverse."""
+        # So far each variable has only its initial value, whose id is 0.
         self._intern_renamed([(part, 0) for part in range(len(self.names))])
         for each in declared:
             if each.permutation.apply(self.initial) != self.initial:
@@ -198,7 +212,8 @@ class ClosedTables(Tables):
     def _intern_renamed(self, fresh: list[tuple[int, int]]) -> None:
         """Give ids to all renamed copies of new values; raise if the symmetries disagree.
 
-        `fresh` lists the new values, as pairs of a state variable and a value id.
+        `fresh` lists the new values, as pairs of a state variable and a value id. It serves as a
+        queue: each renamed copy that is new itself is appended, and is then renamed in turn.
         """
         # A value has at most one renamed copy for each permutation. With more, the model's renaming
         # is no permutation, and this loop might never end.
@@ -206,10 +221,10 @@ class ClosedTables(Tables):
         for part, value_id in fresh:
             for generator, _ in self._declared:
                 target = generator.permutation.parts[part]
-                before = len(self.values[target])
+                next_new_id = len(self.values[target])
                 renamed_id = self._renamed_id(generator, part, value_id)
                 generator.permutation.known[part].append(renamed_id)
-                if renamed_id == before:
+                if renamed_id == next_new_id:
                     fresh.append((target, renamed_id))
                 if len(fresh) > most:
                     raise _inconsistency_error(generator.symmetry, self.names[part])
@@ -229,20 +244,25 @@ class ClosedTables(Tables):
         Raises ModelError if two ways to compose the same permutation disagree.
         """
         permutations, made_of, products = self.group
+        # Values arrive in the order of their ids, so appending fills in `known[part][value_id]`.
+        # Permutation 0 is the identity.
         permutations[0].known[part].append(value_id)
 
         def id_after_both(first: int, then: int) -> int:
             """Return the value's id after the permutation `first`, then the symmetry `then`."""
             before = permutations[first]
-            known = self._declared[then][0].permutation.known[before.parts[part]]
-            return known[before.known[part][value_id]]
+            moved_part, moved_id = before.parts[part], before.known[part][value_id]
+            generator, _ = self._declared[then]
+            return generator.permutation.known[moved_part][moved_id]
 
         for permutation, (first, then) in zip(permutations[1:], made_of[1:], strict=True):
             permutation.known[part].append(id_after_both(first, then))
+        # Every other way to compose a permutation has to give the same id.
         for first, row_of_products in enumerate(products):
             for then, product in enumerate(row_of_products):
                 if permutations[product].known[part][value_id] != id_after_both(first, then):
-                    raise _inconsistency_error(self._declared[then][0].symmetry, self.names[part])
+                    generator, _ = self._declared[then]
+                    raise _inconsistency_error(generator.symmetry, self.names[part])
 
     def is_disabled(self, index: int, read_ids: Row) -> bool:
         """Return whether a step's guard disables the step for these inputs.
@@ -258,29 +278,39 @@ class ClosedTables(Tables):
         return is_disabled
 
     def run_step(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Update, ...]:
-        """Run a rule on new values, and verify that its symmetric counterparts agree with it."""
+        """Run a rule on new values, and verify that its symmetric counterparts agree with it.
+
+        `index` is the step's index, and `is_open` says that its guard is already known to hold. If
+        the step has already run as the counterpart of another, those outcomes are returned.
+        """
         ahead = self._ahead[index].pop(read_ids, None)
         return self._run_symmetric(index, read_ids, is_open=is_open) if ahead is None else ahead
 
     def _run_symmetric(self, index: int, read_ids: Row, *, is_open: bool) -> tuple[Update, ...]:
         """Run a step and its symmetric steps, compare them, and keep their outcomes for later."""
+        # A breadth-first search, by the generators, over all inputs that are symmetric to this one.
         first = index, read_ids
-        found = {first: super().run_step(index, read_ids, is_open=is_open)}
+        outcomes_of = {first: super().run_step(index, read_ids, is_open=is_open)}
         waiting, compared = [first], set[StepInput]()
         for current in waiting:
             step, ids = current
             for generator, is_own_inverse in self._declared:
-                other = generator.permutation.steps[step], permute_ids(generator.reads[step], ids)
-                if is_own_inverse and other in compared:
+                counterpart = (
+                    generator.permutation.steps[step],
+                    permute_ids(generator.reads[step], ids),
+                )
+                if is_own_inverse and counterpart in compared:
                     # This pair was already compared in the other direction.
                     continue
-                if other not in found:
-                    found[other] = super().run_step(*other)
-                    waiting.append(other)
-                self._check_counterpart(generator, step, found[current], found[other])
+                if counterpart not in outcomes_of:
+                    outcomes_of[counterpart] = super().run_step(*counterpart)
+                    waiting.append(counterpart)
+                self._check_counterpart(
+                    generator, step, outcomes_of[current], outcomes_of[counterpart]
+                )
             compared.add(current)
-        changes = found.pop(first)
-        for (step, ids), outcomes in found.items():
+        changes = outcomes_of.pop(first)
+        for (step, ids), outcomes in outcomes_of.items():
             self._ahead[step][ids] = outcomes
         return changes
 
@@ -297,15 +327,16 @@ class ClosedTables(Tables):
         plan = generator.writes[step]
         expected = [permute_ids(plan, change.ids) for change in outcomes]
         found = [change.ids for change in counterpart_outcomes]
+        # The order of the outcomes may differ. The first comparison usually saves the sorting.
         if expected != found and sorted(expected) != sorted(found):
             raise self._asymmetry_error(generator, step)
 
     def _intern_outcomes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Update, ...]:
         """Intern a step's outcomes, and also the renamed forms of each value that is new."""
-        changes, already_renamed = (
-            super()._intern_outcomes(index, outcomes),
-            self.group.permutations[0].known,
-        )
+        changes = super()._intern_outcomes(index, outcomes)
+        # The identity's table has an entry for each value that has been renamed, so all higher ids
+        # belong to new values.
+        already_renamed = self.group.permutations[0].known
         fresh = [
             (part, value_id)
             for part in self.step_writes[index]
@@ -338,7 +369,11 @@ def _inconsistency_error(symmetry: Symmetry, part: str) -> ModelError:
 
 
 def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> GroupGenerator:
-    """Convert a declared symmetry from names to indices; raise ModelError if it is invalid."""
+    """Convert a declared symmetry from names to indices; raise ModelError if it is invalid.
+
+    `names` lists the names that any symmetry of the model changes inside values, such as those of
+    batches.
+    """
     model = tables.model
     steps = {step.name: index for index, step in enumerate(model.steps)}
     part_names = [symmetry.parts.get(name, name) for name in tables.names]
@@ -351,6 +386,7 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
         raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
     positions = tables.positions_of(part_names)
     permutation = Permutation(positions, tuple(steps[name] for name in step_names))
+    # A step's counterpart has to use the counterparts of the step's variables.
     for step, other in enumerate(permutation.steps):
         matched = zip(_step_variables(tables, step), _step_variables(tables, other), strict=True)
         if any(
@@ -363,10 +399,11 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
             )
     pairs = tuple(enumerate(permutation.steps))
 
-    def renaming_plans(
-        parts: list[tuple[int, ...]],
-    ) -> tuple[tuple[tuple[int, list[int]], ...], ...]:
-        """Return for each step how to rename its variables in `parts` to its counterpart's."""
+    def renaming_plans(parts: list[tuple[int, ...]]) -> tuple[RenamingPlan, ...]:
+        """Return for each step the plan that renames its values to those of its counterpart.
+
+        `parts` has for each step the variables that it reads, or those that it writes.
+        """
         return tuple(permutation.plan_for(parts[step], parts[other]) for step, other in pairs)
 
     renamed = tuple(names.index(symmetry.names.get(name, name)) for name in names)
@@ -393,6 +430,8 @@ class SymmetricChecker(Evaluation):
 
     def __init__(self, tables: ClosedTables) -> None:
         super().__init__(tables)
+        # One predicate may become several. `law_places` and `goal_places` say for each predicate
+        # which of the model's invariants or goals it checks.
         self.laws, origins = _symmetric_predicates(tables, self.laws, all)
         self.law_places = [self.law_places[each] for each in origins]
         self.goals, self.goal_places = _symmetric_predicates(tables, self.goals, any)
@@ -427,6 +466,7 @@ def _renamed_predicates(
     """
     plans_by_reads: dict[Row, list[RenamingPlan]] = {}
     for permutation in tables.group.permutations:
+        # These are the variables whose values the permutation moves to those the predicate reads.
         parts = tuple(sorted(permutation.sources[part] for part in predicate.parts))
         plans_by_reads.setdefault(parts, []).append(permutation.plan_for(parts, predicate.parts))
     known: dict[Row, bool] = {}
@@ -460,13 +500,17 @@ class SymmetricSearch(Search):
                 " reduction; search without it"
             )
         self.closed = ClosedTables(model)
-        self._images = SymmetricChecker(self.closed)
-        super().__init__(model, limits, self._images)
+        self._checker = SymmetricChecker(self.closed)
+        super().__init__(model, limits, self._checker)
         self._canonical: dict[Row, Row] = {}
         """Maps a state to the symmetric state that the search stores in its place."""
 
     def _expand(self, state_index: int, inherited: Entries, origin: int) -> None:
-        """Compute all successors of a state, and append the canonical forms that are new."""
+        """Compute all successors of a state, and append the canonical forms that are new.
+
+        `inherited` has the steps' outcomes in the state's parent, and `origin` is the step from
+        there. `_origins` gets this pair for each new state, so that unchanged outcomes are reused.
+        """
         row, seen, canonical = self.rows[state_index], self.seen, self._canonical
         entries = self._step_outcomes(state_index, inherited, origin)
         for step, changes in filter(None, entries):
@@ -475,17 +519,17 @@ class SymmetricSearch(Search):
                 after = apply_update(row, change)
                 if after in seen or after in canonical:
                     continue
-                least = self.tables.canonical_state(after)
-                if least != after:
-                    canonical[after] = least
-                if least not in seen:
-                    seen.add(least)
-                    self.rows.append(least)
+                representative = self.tables.canonical_state(after)
+                if representative != after:
+                    canonical[after] = representative
+                if representative not in seen:
+                    seen.add(representative)
+                    self.rows.append(representative)
                     self.parents.append(state_index)
                     # A renamed state cannot reuse its parent's outcomes, since any variable may
                     # have moved.
                     self._origins.append(
-                        (entries, step) if least == after else self.successors.nothing
+                        (entries, step) if representative == after else self.successors.nothing
                     )
 
     def counterexample(self) -> Trace | None:
@@ -498,17 +542,20 @@ class SymmetricSearch(Search):
             first = min(self.judges.violations.values())
             depth = max(layer for layer, start in enumerate(starts) if start <= first)
         elif self.breach is not None:
-            depth = 1 + max(layer for layer, start in enumerate(starts) if start <= self.breach[0])
+            # The violating step begins in the state `source`, and so ends one layer deeper.
+            source, _ = self.breach
+            depth = 1 + max(layer for layer, start in enumerate(starts) if start <= source)
         else:
             return None
+        # That step may have found no new state, so the layer at `depth` may be empty.
         starts += [len(self.rows)] * 2
         last = self.rows[starts[depth] : starts[depth + 1]]
-        marked = [frozenset(row for row in last if self._images.is_violation(row))]
-        images = (
-            self.tables.symmetric_inputs(each.step, each.read_ids) for each in self.tables.breaches
-        )
+        marked = [frozenset(row for row in last if self._checker.is_violation(row))]
+        # The inputs on which a step violates a step invariant, with all their renamings.
         step_inputs: frozenset[StepInput] = frozenset(
-            step_input for each in images for step_input in each
+            step_input
+            for breach in self.tables.breaches
+            for step_input in self.tables.symmetric_inputs(breach.step, breach.read_ids)
         )
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
@@ -520,11 +567,14 @@ class SymmetricSearch(Search):
             marked.append(leading)
             # Only the last step of the run can be the one that violates a step invariant.
             step_inputs = frozenset()
+        # `PathLayers` takes a function for each depth, which returns the marked states there.
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
         return first_counterexample(self.tables, PathLayers(layers, self.tables.breaches))
 
     def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, including an unfinished last layer."""
+        # A new layer begins with the first state whose parent is in the current layer. The initial
+        # state's parent is -1, so it begins the first layer.
         start = -1
         for state_index, parent in enumerate(self.parents):
             if parent >= start:
@@ -533,9 +583,13 @@ class SymmetricSearch(Search):
 
     def _leads_to(self, row: Row, targets: frozenset[Row]) -> bool:
         """Return whether one step leads from `row` to a state that one of `targets` represents."""
+        # The search has expanded this state, so each step's outcomes are in that step's cache.
         for cache in self.successors.looks:
             entry = cache.table.get(cache.getter(row))
-            for change in entry[1] if entry else ():
+            if entry is None:
+                continue
+            _, outcomes = entry
+            for change in outcomes:
                 after = apply_update(row, change)
                 if self._canonical.get(after, after) in targets:
                     return True

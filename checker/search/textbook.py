@@ -1,6 +1,10 @@
 """The textbook search: the definition of what every faster search has to find.
 
 Every rule runs in every state, and nothing is cached. Only tests run it, to check the others.
+
+A state (`Parts`) maps the name of each state variable to its value. A step's rule takes the values
+that the step reads, and returns outcomes, each with new values for the variables that the step
+writes. The code calls an invariant a *law*.
 """
 
 from collections.abc import Iterator
@@ -33,7 +37,9 @@ def search(model: Model) -> Counted:
                     seen.add(values)
                     next_layer.append(after)
                     broken |= broken_in_state(model, after)
-        layer, depth = next_layer, depth + bool(next_layer)
+        layer = next_layer
+        if layer:
+            depth += 1
     return Counted(len(seen), transitions, depth, broken)
 
 
@@ -53,5 +59,8 @@ def broken_by_step(model: Model, step: Step, before: Parts, after: Parts) -> set
     """Return the names of the step invariants that do not hold for one transition."""
     read = {name: before[name] for name in step.reads}
     written = read | {name: after[name] for name in step.writes}
-    laws = (x for x in model.step_laws if not x.rule_names or step.rule_name in x.rule_names)
+    # An invariant that names no rules applies to every step.
+    laws = (
+        law for law in model.step_laws if not law.rule_names or step.rule_name in law.rule_names
+    )
     return {law.name for law in laws if not law.holds(step, read, written)}
