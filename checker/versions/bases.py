@@ -48,7 +48,9 @@ def git(root: Path, *arguments: str) -> str:
 def tracked_sources() -> Path | None:
     """Return a folder in which Git tracks the very sources that this program runs, if any.
 
-    The program may be a copy of them: the GitHub action installs one.
+    The candidates are the folder of the running package (`INSTALLED`), the checkout around the
+    current folder, and the checkout of the GitHub action, which installs a copy of its sources. A
+    candidate counts only if its model files equal the running ones.
     """
     action = os.environ.get("GITHUB_ACTION_PATH")
     for root in (INSTALLED, working_copy(), *([Path(action)] if action else [])):
@@ -59,9 +61,10 @@ def tracked_sources() -> Path | None:
 
 
 def bases() -> Iterator[Base]:
-    """Yield the commits to compare with, the best first. The last one is the last commit.
+    """Yield the commits to compare with, the most reliable first, and finally `HEAD` itself.
 
-    For a branch, it is the commit at which the current one left it.
+    For a branch such as `origin/main`, the commit is the merge base: the point at which the current
+    work left that branch.
     """
     root = tracked_sources()
     head = "" if root is None else git(root, "rev-parse", "--verify", "--quiet", "HEAD").strip()
@@ -86,7 +89,8 @@ def _revisions(root: Path) -> Iterator[tuple[str, str]]:
     upstream = git(root, "rev-parse", "--abbrev-ref", "@{upstream}").strip()
     is_merge = git(root, "rev-parse", "--verify", "--quiet", "HEAD^2")
     if is_merge and not git(root, "branch", "--show-current").strip():
-        yield "HEAD^1", "the base of the pull request"  # as CI checks one out
+        # CI checks a pull request out as a detached merge commit, whose first parent is the base.
+        yield "HEAD^1", "the base of the pull request"
     if upstream:
         yield upstream, upstream
     for each in DEFAULT_BRANCHES:
@@ -97,6 +101,7 @@ def _revisions(root: Path) -> Iterator[tuple[str, str]]:
 
 def _commit_before_push() -> str:
     """Return the commit that a branch had before the push that started this CI job, or ""."""
+    # GitHub describes the push in a JSON file, and GitLab in a variable.
     with suppress(KeyError, OSError, ValueError, TypeError):
         return str(json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_bytes())["before"])
     return os.environ.get("CI_COMMIT_BEFORE_SHA", "")

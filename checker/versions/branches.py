@@ -82,7 +82,7 @@ class Branch:
     """Something that one call of a function may do, and another may not."""
 
     number: int
-    """Its place in the list of the function's branches, with or without docstrings and types."""
+    """Its index among the function's branches. Docstrings and annotations do not affect that."""
     kind: Kind
     node: ast.AST
     """The code at which its probe goes."""
@@ -125,7 +125,10 @@ class _Place(NamedTuple):
 
 
 class _Outcomes(NamedTuple):
-    """A branch that is taken whenever a condition is true, and one for false, if there are such."""
+    """The branch that a true condition has surely taken, and the one that a false one has.
+
+    Either is None if no single branch is sure, as when `a and b` is false.
+    """
 
     if_true: Branch | None = None
     if_false: Branch | None = None
@@ -134,7 +137,8 @@ class _Outcomes(NamedTuple):
 def branches_in(function: ast.FunctionDef) -> list[Branch]:
     """Return all branches of a function. Each comes after the branch that it is within."""
     walk = _Walk()
-    walk.block(function.body, _Place(walk.add(Kind.CALL, function, function.lineno, _Place())))
+    call = walk.add(Kind.CALL, function, function.lineno, _Place())
+    walk.block(function.body, _Place(within=call))
     return walk.branches
 
 
@@ -146,16 +150,21 @@ class _Walk:
 
     def add(self, kind: Kind, node: ast.AST, line: int, place: _Place) -> Branch:
         """List a branch, and return it."""
-        self.branches.append(Branch(len(self.branches), kind, node, line, *place))
-        return self.branches[-1]
+        number = len(self.branches)
+        branch = Branch(number, kind, node, line, place.within, place.holder, place.is_failure)
+        self.branches.append(branch)
+        return branch
 
     def _enter(self, kind: Kind, node: ast.AST, line: int, place: _Place) -> _Place:
         """List the branch of a statement, case or skippable expression; return the place in it."""
         branch = self.add(kind, node, line, place)
-        return _Place(branch, branch, place.is_failure)
+        return _Place(within=branch, holder=branch, is_failure=place.is_failure)
 
     def block(self, statements: Sequence[ast.stmt], place: _Place) -> None:
-        """List the branches of some statements. Each is within the one before it."""
+        """List the branches of some statements.
+
+        A statement can run only after the previous one has begun, so it is `within` that one.
+        """
         for statement in statements:
             if is_docstring(statement):
                 continue
@@ -242,7 +251,8 @@ class _Walk:
             case ast.Constant():
                 return _Outcomes()
             case ast.UnaryOp(ast.Not(), operand):
-                return _Outcomes(*reversed(self._condition(operand, place)))
+                inner = self._condition(operand, place)
+                return _Outcomes(if_true=inner.if_false, if_false=inner.if_true)
             case ast.BoolOp():
                 return self._operands(node, place, is_condition=True)
             case _:
@@ -252,7 +262,11 @@ class _Walk:
                 return _Outcomes(if_true, if_false)
 
     def _operands(self, node: ast.BoolOp, place: _Place, *, is_condition: bool) -> _Outcomes:
-        """List the branches of `and` or `or`, each of whose operands may skip the later ones."""
+        """List the branches of `and` or `or`, each of whose operands may skip the later ones.
+
+        `is_condition` says that the whole expression is used as a condition. Otherwise its last
+        operand is just a value, and has no outcomes.
+        """
         is_and = isinstance(node.op, ast.And)
         # `goes_on` is the outcome of the previous operand that lets the next one be evaluated.
         goes_on: Branch | None = None
@@ -308,6 +322,7 @@ class _Walk:
 
 def _callbacks_of(call: ast.Call) -> list[ast.expr]:
     """Return the functions that a call such as `map(f, some)` calls once for each element."""
+    # The last word of the called name: `map` in `map(...)`, or `sort` in `some.sort(...)`.
     name = getattr(call.func, "id", None) or getattr(call.func, "attr", None)
     given = call.args[:1] if name in _CALL_THEIR_FIRST_ARGUMENT else []
     if name in _CALL_THEIR_KEY:
@@ -359,7 +374,7 @@ def _is_piece(branch: Branch) -> bool:
 
 
 def _holders(branch: Branch) -> Iterator[Branch]:
-    """Yield the pieces in which a branch is written, from the inside out."""
+    """Yield the pieces that enclose a branch, from the inside out. A piece encloses itself."""
     holder = branch if _is_piece(branch) else branch.holder
     while holder is not None:
         yield holder
@@ -382,6 +397,7 @@ def _line_of(branch: Branch) -> Branch:
 def _unmatched_pieces(branches: Sequence[Branch], others: Sequence[Branch]) -> set[Branch]:
     """Return the pieces of a function that its other version does not have in the same place."""
     own, other = _texts_of_pieces(branches), _texts_of_pieces(others)
+    # Diff the two lists of texts, as if they were the lines of two files.
     matcher = SequenceMatcher(None, [*own.values()], [*other.values()], autojunk=False)
     pieces = list(own)
     return {
@@ -393,11 +409,16 @@ def _unmatched_pieces(branches: Sequence[Branch], others: Sequence[Branch]) -> s
 
 
 def _texts_of_pieces(branches: Sequence[Branch]) -> dict[Branch, str]:
-    """Return for each piece a text that says where it is, and what it is without inner pieces."""
+    """Return for each piece a text that says where it is, and what it is without inner pieces.
+
+    The place of a line is its depth and the name of its block. The place of an expression is the
+    text of its line. `form_of` gives a canonical text of the code, in which it leaves out the given
+    nodes.
+    """
     pieces = [each for each in branches if _is_piece(each)]
     nodes = {piece.node for piece in pieces}
     # Depth alone would not tell the body of an `if` from its `else`.
-    blocks = {
+    block_names = {
         child: name
         for piece in pieces
         for name in ("orelse", "finalbody")
@@ -408,7 +429,8 @@ def _texts_of_pieces(branches: Sequence[Branch]) -> dict[Branch, str]:
     for piece in pieces:
         if _is_line(piece):
             # Moving a statement into or out of a block edits it.
-            place = f"{len([*_holders(piece)])} {blocks.get(piece.node)}"
+            depth = len([*_holders(piece)])
+            place = f"{depth} {block_names.get(piece.node)}"
         else:
             place = f"{texts[_line_of(piece)]} {piece.kind.name}"
         texts[piece] = f"{place} {form_of(piece.node, nodes)}"

@@ -22,7 +22,11 @@ class CheckoutImporter:
     def __init__(
         self, root: Path, package: str, code_of: Compiler, shared: Mapping[str, ModuleType]
     ) -> None:
-        """`shared` has today's modules that the checkout uses too, by their names in a package."""
+        """Prepare to import the checkout at `root` under the name `package`.
+
+        `shared` has the modules of this program that the checkout uses in place of its own. Its
+        keys are module names without the name of the package.
+        """
         self._root, self._package = root, package
         self._code_of, self._shared = code_of, shared
 
@@ -33,7 +37,7 @@ class CheckoutImporter:
         package, *rest = name.split(".")
         if package != self._package:
             return None
-        if not rest:
+        if not rest:  # the package itself, which has no code
             return ModuleSpec(name, None, is_package=True)
         stem = self._root.joinpath(*rest)
         for file in (stem / "__init__.py", stem.with_suffix(".py")):

@@ -3,6 +3,14 @@
 For example, the default size of a segment grows from 64 MiB to 1 GiB. Every line that uses the size
 runs, and no result differs, because no run fills a segment of either size. So such an edit counts
 as a change without any run. A constant that is only written differently, as `1 << 26`, does not.
+
+Such an edit is called *silent*. An edit of a function's body is not silent, because the function
+gets *probes*, inserted calls that report whether the edited code has run.
+
+The old and the new version of the rules are loaded side by side, as two *copies*. Each copy has its
+own functions, but both share today's classes. A member of a class has a dotted name, such as
+`Span.end`. A definition's `declared` is a short text of it, such as `(Base, first, second)` for a
+class with two fields.
 """
 
 import ast
@@ -32,9 +40,10 @@ class Copies(NamedTuple):
 
 
 def is_shared(name: str, definition: Definition) -> bool:
-    """Whether both copies use the imported version of a definition: a class, or a part of one.
+    """Whether both copies use today's version of a definition, in place of their own.
 
-    The exception is a method that code calls by its name, of which each copy has its own.
+    That is true of classes, their fields and their special methods, such as `__eq__`. Each copy has
+    its own functions, constants and ordinary methods.
     """
     if isinstance(definition.node, ast.FunctionDef):
         return name.endswith("__")
@@ -42,7 +51,10 @@ def is_shared(name: str, definition: Definition) -> bool:
 
 
 def is_silent_change(change: Change, copies: Copies, *, is_owner_in_both: bool) -> bool:
-    """Whether an edited definition may change behaviour although no result of a run differs."""
+    """Whether an edited definition may change behaviour although no result of a run differs.
+
+    For a member of a class, `is_owner_in_both` says that both versions have that class.
+    """
     name, old, new = change
     either = old or new
     assert either is not None, "one version has it"
@@ -50,7 +62,9 @@ def is_silent_change(change: Change, copies: Copies, *, is_owner_in_both: bool) 
     if not is_plain_name(name):
         return True  # such as `LIMIT += 1`, which may change any value of its module
     if is_function and is_shared(name, either):
-        return is_owner_in_both  # Python calls a special method, so it has no probes
+        # Both copies run today's special method, so no run can show a difference. If the whole
+        # class is new or removed, however, only edited code can use it.
+        return is_owner_in_both
     if old is None or new is None:
         return False  # only edited code can use a new name, and that code has probes
     if is_shared(name, either):
@@ -75,15 +89,22 @@ def _has_other_value(name: str, copies: Copies, *, is_imported: bool) -> bool:
 
 
 def computed_change(name: str, copies: Copies) -> tuple[str, str] | None:
-    """Return both values of an unedited constant, if an edit has changed what it is computed as."""
+    """Return the old and the new value of an unedited constant as texts, or None if they are alike.
+
+    For example, `LIMIT = limit()` has another value after an edit of the function `limit`.
+    """
     values = copies.values(name, name)
     if values is None or not _look_different(*values):
         return None
-    return _description(values[0]), _description(values[1])
+    old, new = values
+    return _description(old), _description(new)
 
 
 def text_of(name: str, definition: Definition | None) -> str:
-    """Return what a report shows of one version of a definition."""
+    """Return what a report shows of one version of a definition.
+
+    That is the whole code of a special method, and only the declaration of anything else.
+    """
     if definition is None:
         return "nothing"
     is_special = isinstance(definition.node, ast.FunctionDef) and is_shared(name, definition)
@@ -92,6 +113,7 @@ def text_of(name: str, definition: Definition | None) -> str:
 
 def _only_gains_fields(old: Definition, new: Definition) -> bool:
     """Whether a class is declared as before, except for new fields at its end."""
+    # `declared` lists the fields last, so "(a, b)" without its bracket is a prefix of "(a, b, c)".
     is_class = isinstance(old.node, ast.ClassDef)
     return is_class and new.declared.startswith(old.declared.removesuffix(")"))
 
@@ -121,7 +143,7 @@ def _defaults(arguments: ast.arguments) -> dict[str, ast.expr]:
 def _are_equal(one: object, other: object) -> bool:
     """Whether two values are equal and of one type, so that 1 differs from 1.0 and from True."""
     if _is_type_alias(one) and _is_type_alias(other):
-        return True  # like an annotation, it is no code
+        return True  # an edited type alias, like an edited annotation, changes no behaviour
     return type(one) is type(other) and one == other
 
 
@@ -132,7 +154,11 @@ def _is_type_alias(value: object) -> bool:
 
 
 def _look_different(one: object, other: object) -> bool:
-    """Whether two values differ in more than that each copy has its own functions and objects."""
+    """Whether two values are unequal, and also print differently.
+
+    Each copy has its own function objects, which are never equal. If they print alike apart from
+    their addresses, they count as the same.
+    """
     return not _are_equal(one, other) and _description(one) != _description(other)
 
 

@@ -35,12 +35,15 @@ def parse_stripped(source: str, *, is_typed: bool) -> ast.Module:
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
             node.body = [each for each in node.body if not is_docstring(each)]
-        match None if is_typed else node:
+        if is_typed:
+            continue
+        match node:
             case ast.FunctionDef() as function:
                 function.returns = None
             case ast.arg() as argument:
                 argument.annotation = None
             case ast.AnnAssign() as assignment:
+                # The syntax needs some annotation here, so `x: int = 1` becomes `x: ... = 1`.
                 assignment.annotation = ast.Constant(..., lineno=1, col_offset=0)
             case _:
                 pass
@@ -50,7 +53,8 @@ def parse_stripped(source: str, *, is_typed: bool) -> ast.Module:
 def form_of(code: object, left_out: Collection[ast.AST] = ()) -> str:
     """Return a text for a syntax tree, or a list of them, that is the same on every Python.
 
-    Of the nodes in `left_out`, an expression leaves a gap, and a statement leaves no trace.
+    The text is like that of `ast.dump`, whose output differs between releases. `left_out` has nodes
+    to ignore: such an expression is written as `_`, and such a statement is dropped from its block.
     """
     if isinstance(code, list):
         kept = (each for each in code if isinstance(each, ast.expr) or each not in left_out)
@@ -62,7 +66,7 @@ def form_of(code: object, left_out: Collection[ast.AST] = ()) -> str:
         parts = [it for it in code.values if not (isinstance(it, ast.Constant) and it.value == "")]
         return f"f{form_of(parts, left_out)}"
     if not isinstance(code, ast.AST):
-        return ascii(code)
+        return ascii(code)  # a plain value in a node, such as a name
     # A release that adds a field gives it an empty value, or 0, wherever the new syntax is unused.
     fields = (
         f"{name}={form}"
@@ -111,7 +115,8 @@ class Definition:
             case ast.Import() | ast.ImportFrom():
                 return self.declared
             case ast.Assign([ast.Name()], value) | ast.AnnAssign(ast.Name(), ast.Constant(), value):
-                return form_of(value)  # `parse_stripped` has blanked the annotation, if any
+                # There is no annotation, or `parse_stripped` has replaced it by the constant `...`.
+                return form_of(value)
             case node:
                 return form_of(node)
 
@@ -125,16 +130,20 @@ def _ordered_members(node: ast.ClassDef) -> list[ast.expr]:
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Definition]]:
-    """Yield each statement of a module or class, with a name that identifies it across versions."""
+    """Yield each statement of a module or class, with a name that identifies it across versions.
+
+    A member of a class is named like `Span.end`, for which the recursion passes the `prefix`
+    "Span.". A statement that defines no name, such as `LIMIT += 1`, is named by its first line.
+    """
     for node in body:
-        above = "".join(f"@{ast.unparse(each)} " for each in getattr(node, "decorator_list", ()))
+        decorators = "".join(f"@{ast.unparse(it)} " for it in getattr(node, "decorator_list", ()))
         match node:
             case ast.FunctionDef(name=name):
-                yield prefix + name, Definition(f"{above}({ast.unparse(node.args)})", node)
+                yield prefix + name, Definition(f"{decorators}({ast.unparse(node.args)})", node)
             case ast.ClassDef(name=name):
                 header = [*node.bases, *node.keywords, *_ordered_members(node)]
                 listed = ", ".join(map(ast.unparse, header))
-                yield prefix + name, Definition(f"{above}({listed})", node)
+                yield prefix + name, Definition(f"{decorators}({listed})", node)
                 yield from definitions(node.body, f"{prefix}{name}.")
             case ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)):
                 value = ast.unparse(node.value) if node.value else "no default"
@@ -143,7 +152,8 @@ def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, D
                 module = getattr(node, "module", "")
                 for each in node.names:
                     # An import from a module's old location is the same as one from its new
-                    # location.
+                    # location. `MOVED.places()` maps old module names to new ones. It is asked
+                    # twice, because the imported name may itself be a module that has moved.
                     origin = f"{MOVED.places().get(module, module)}.{each.name}"
                     origin = MOVED.places().get(origin, origin)
                     yield prefix + (each.asname or each.name), Definition(origin, node)
@@ -174,7 +184,11 @@ def stripped_definitions(source: str, *, is_typed: bool = False) -> Mapping[str,
 
 
 def is_plain_name(name: str) -> bool:
-    """Whether code can refer to a definition by this name, unlike to a loop or to `x += 1`."""
+    """Whether a definition has a real name, such as `LIMIT` or `Span.end`.
+
+    The others are statements that `definitions` names by their text, such as `LIMIT += 1`, and
+    repeated definitions such as `LIMIT (1)`.
+    """
     return all(word.isidentifier() for word in name.split("."))
 
 

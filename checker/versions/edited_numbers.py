@@ -12,11 +12,15 @@ from malachi_model.checker.versions.definitions import Definition
 from malachi_model.checker.versions.rule_copies import RuleCopy
 
 SMALLEST = 2
-"""Every run has sizes and counts of 0 and 1."""
+"""The smallest number that is worth trying. Every run has sizes and counts of 0 and 1 anyway."""
 
 
 def numbers_in(definition: Definition | None, module: str, rules: RuleCopy) -> set[int]:
-    """Return the values of the literals and the named constants in a definition."""
+    """Return the values of the literals and the named constants in a definition.
+
+    `definition` is in the module named `module` of the loaded version `rules`, which evaluates the
+    names. It is None if that version lacks the definition. Values below `SMALLEST` are left out.
+    """
     if definition is None:
         return set()
     found = set()

@@ -78,15 +78,20 @@ def _edits_of_rules() -> Iterator[Edit]:
     with suppress(CommandError):
         for file, (old, new) in differing_texts().items():
             with suppress(SyntaxError, ValueError):
-                yield from edits_between(f"reference/{file}", old, new) if new else ()
+                if new:  # a deleted file has no line for a report to point to
+                    yield from edits_between(f"reference/{file}", old, new)
 
 
 def _edits_of_the_model() -> list[Edit]:
-    """Return the edits since the first of `bases` that differs, those not yet committed first."""
+    """Return the edits of the invariants and models, those in uncommitted files first.
+
+    `bases` yields the commits on which the user's work may be based, the most reliable first. The
+    edits are those since the first such commit that differs from today's code.
+    """
     for base in bases():
         if found := list(_edits_since(base)):
-            recent = _changed_files(base._replace(commit="HEAD"))
-            return sorted(found, key=lambda each: each.path not in recent)
+            uncommitted = _changed_files(base._replace(commit="HEAD"))
+            return sorted(found, key=lambda each: each.path not in uncommitted)
     return []
 
 
@@ -114,12 +119,15 @@ def ranked(edits: Sequence[Edit], first: Collection[str]) -> list[Edit]:
 
 
 def edits_sentence(edits: Sequence[Edit], first: Collection[str] = ()) -> str:
-    """Return a sentence that names some edits with their places, beginning with `first`."""
+    """Return a sentence that names some edits with their places, beginning with `first`.
+
+    For example: "Edited since the rules were recorded: record_seal (reference/rolling.py:80)".
+    """
     shown, groups = ranked(edits, first)[:MOST], []
     for since in dict.fromkeys(each.base.since for each in shown):
         places = [f"{it.name} ({it.path}:{it.line})" for it in shown if it.base.since == since]
         groups.append(f"since {since}: {', '.join(places)}")
-    rest = f" and {len(edits) - MOST} more" if edits[MOST:] else ""
+    rest = f" and {len(edits) - MOST} more" if len(edits) > MOST else ""
     return f"Edited {'; '.join(groups)}{rest}"
 
 
@@ -160,14 +168,17 @@ def _first_edited_line(old: ast.AST, new: ast.AST, line: int) -> int:
 def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
     """Give the edited functions their old code, inside the `with` block.
 
-    Yields their names, keyed by that code. A function stays the same object, so all who hold it
-    run the old code. What was removed from its module is put back. Other edits stay in force.
+    A function stays the same object, so all who hold it run the old code. Names that the edit has
+    removed from the module are put back. Edits of constants and classes stay in force.
+
+    Yields a map from each old code object to the name of its function.
     """
     names: dict[CodeType, str] = {}
     with ExitStack() as undo:
-        for path, base in {each.path: each.base for each in edits}.items():
+        base_of_path = {each.path: each.base for each in edits}
+        for path, base in base_of_path.items():
             if not (source := base.text_of(path)):
-                continue
+                continue  # the file is new
             dotted = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             module = import_module(f"malachi_model.{dotted}")
             edited = {each.name for each in edits if each.path == path}
@@ -199,6 +210,7 @@ def _exchange_code(current: Any, old: FunctionType, undo: ExitStack) -> None:  #
     if hasattr(current, "cache_clear"):
         current.cache_clear()
         undo.callback(current.cache_clear)
+    # Find the plain function behind a property (its `fget`) or a decorator.
     function = unwrap(getattr(current, "fget", current))
     for part in ("__code__", "__defaults__", "__kwdefaults__"):
         undo.callback(setattr, function, part, getattr(function, part))

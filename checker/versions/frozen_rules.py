@@ -8,6 +8,11 @@ archive, which no search and replace can touch. The archive has the paths of the
 A frozen module runs only frozen functions and methods. It shares just the public classes with
 today's code, so that today's network and invariants can read its states and messages. For example,
 a frozen store gets today's `Append`, and it never looks at a field that was added since.
+
+The base class `RuleCopy` does the loading. It runs each module of the archive outside
+`sys.modules`, sends the module's imports to `import_from`, and passes each class that the module
+defines through `_share`. Its `_files` has the names of the archive's modules, and `_module` loads
+one by its name.
 """
 
 import ast
@@ -29,7 +34,7 @@ class _Unused(type):
     """Stands for a part of the released checker that the archive lacks, and for all its attributes.
 
     A seeded defect names the run that shows it and the invariant that it breaks. Neither is needed
-    to take a step. This is a class of classes, so that annotations can contain it.
+    to take a step. This is a metaclass: each placeholder is a class, so annotations can contain it.
     """
 
     def __getattr__(cls, name: str) -> "_Unused":
@@ -53,10 +58,12 @@ class FrozenRules(RuleCopy):
             ) from None
         trees = {file: ast.parse(text) for file, text in self.texts.items() if file.endswith(".py")}
         for file in trees:
-            # Tracebacks and the explorer quote these lines. An entry without a time never expires.
+            # Tracebacks and the explorer quote these lines, which are in no file on disk. An entry
+            # of `linecache` is (size, time, lines, path), and one without a time never expires.
             path, text = str(self._path_of(file)), self.texts[file]
             linecache.cache[path] = (len(text), None, text.splitlines(keepends=True), path)
-        super().__init__(trees, set(_method_names(trees)), set())
+        # All methods are the frozen ones. The code has no probes, so nothing is added to `taken`.
+        super().__init__(trees, methods=set(_method_names(trees)), taken=set())
 
     def module(self, name: str) -> Any:  # noqa: ANN401 - its names are those of the release
         """Return the frozen module of this full name. It is empty if the release had none."""
@@ -70,7 +77,11 @@ class FrozenRules(RuleCopy):
         names: Sequence[str] | None = None,
         level: int = 0,
     ) -> ModuleType:
-        """Do an `import` of a frozen module. It gets nothing from today's checker."""
+        """Act as `__import__` for a frozen module, which gets nothing from today's checker.
+
+        For `from malachi_model.checker.x import y`, the name `y` is the archive's module `x.y`, or
+        else comes from the archive's module `x`. If the archive has neither, `y` is a placeholder.
+        """
         if not name.startswith(CHECKER):
             return super().import_from(name, importer, _locals, names, level)
         module = self._module(name)

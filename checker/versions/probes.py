@@ -50,7 +50,11 @@ class Probe(NamedTuple):
 
 
 def probes_for(branches: Sequence[Branch], call: Probe) -> dict[int, Probe]:
-    """Describe some branches of one function, by their numbers. `call` describes the first."""
+    """Return a `Probe` for each of some branches of one function, by the branch's number.
+
+    `branches` begins with the call of the function, and `call` is the probe for that. The other
+    probes take their path and function from it, and extend its name by a counter.
+    """
     probes = {branches[0].number: call}
     for branch in branches[1:]:
         outer = branch.within
@@ -77,8 +81,8 @@ def unexercised(probes: Iterable[Probe], taken: Collection[str]) -> list[Probe]:
         for probe in probes
         if probe.name not in taken and (probe.within is None or probe.within in taken)
     ]
-    named = {(probe.path, probe.function) for probe in missed if not probe.is_recorded}
-    return [it for it in missed if not (it.is_recorded and (it.path, it.function) in named)]
+    with_new_gap = {(probe.path, probe.function) for probe in missed if not probe.is_recorded}
+    return [it for it in missed if not (it.is_recorded and (it.path, it.function) in with_new_gap)]
 
 
 def insert_probes(function: ast.FunctionDef, labels: Labels) -> None:
@@ -114,7 +118,8 @@ class _Inserter(ast.NodeTransformer):
             block = getattr(node, "orelse" if kind is Kind.ELSE else "body")
             # Behind the docstring, which would otherwise cease to be one.
             at = 1 if kind is Kind.CALL and block and is_docstring(block[0]) else 0
-            block.insert(at, _statement(getattr(node, "pattern", node), labels[kind]))
+            place = getattr(node, "pattern", node)  # of a `case`, only the pattern has a line
+            block.insert(at, _statement(place, labels[kind]))
         if Kind.STATEMENT in labels:
             return [_statement(node, labels[Kind.STATEMENT]), node]
         return node
@@ -141,9 +146,13 @@ def insert_observers(
 
     Each call of the function gets an observer of its own. For each pair `(method, label)` of an
     expression, the expression becomes `observer.method(label, expression)`.
+
+    `name` identifies the function to the code that creates the observers.
     """
     _Observing(observed).visit(function)
     arguments = ast.Call(ast.Name("locals", ast.Load()), [], [])
+    # The function now begins with `_observer = begin(name, locals())`. Here `begin` is the function
+    # that `observed_by` will put in the place of the notebook.
     begin = _call("__call__", function, name, arguments)
     function.body.insert(0, ast.Assign([ast.Name(_OBSERVER, ast.Store())], begin))
     ast.fix_missing_locations(function)
@@ -173,7 +182,11 @@ def _statement(place: ast.AST, label: Label) -> ast.stmt:
 
 
 def _call(method: str, place: ast.AST, *arguments: ast.expr | Label) -> ast.expr:
-    """Return a call of the notebook, at the line of `place`, so that tracebacks stay right."""
+    """Return the call `notebook.method(*arguments)`, in which a label becomes a constant.
+
+    The notebook is still a placeholder string, which `_with_notebook` replaces after compilation.
+    The call gets the line of `place`, so that tracebacks stay right.
+    """
     function = ast.Attribute(ast.Constant(_NOTEBOOK), method, ast.Load())
     values = [it if isinstance(it, ast.expr) else ast.Constant(it) for it in arguments]
     return ast.copy_location(ast.Call(function, values, []), place)
@@ -197,7 +210,8 @@ class _Notebook:
 
     def watch(self, function: Callable[..., object] | None, label: Label) -> object:
         """Return a function that notes its call, and otherwise does what `function` does."""
-        if function is None:  # as in `sorted(some, key=None)`
+        # As in `sorted(some, key=None)`. Nothing can ever be called, so count the branch as taken.
+        if function is None:
             self.add(label)
             return None
 
@@ -241,6 +255,7 @@ class ProbedFile:
         with tokenize.open(file) as source:
             tree = ast.parse(source.read())
         self._plain = _functions_in(compile(tree, file, "exec", dont_inherit=True))
+        """The code of each function without probes, by qualified name."""
         names = []
         for name, definition in definitions_by_name(tree).items():
             node = definition.node
@@ -249,6 +264,7 @@ class ProbedFile:
                 names.append(name)
         probed = _functions_in(compile(tree, file, "exec", dont_inherit=True))
         self._probed = {name: probed[name] for name in names if name in probed}
+        """The code with probes, of those functions that have any."""
 
     def is_source_of(self, function: FunctionType) -> bool:
         """Whether a loaded function runs what the file says, unlike one that was patched."""

@@ -47,6 +47,7 @@ def sources_before_last_edit() -> Mapping[str, bytes]:
 
     The proof usually comes after `check --record`, and has to know which edit that accepted.
     """
+    # The replaced texts come last in the archive, so they overwrite the newer ones of their names.
     return {name.removeprefix(_REPLACED): text for name, text in _read_archive().items()}
 
 
@@ -87,7 +88,10 @@ def recorded_text(path: str) -> str:
 
 @cache
 def are_rules_edited() -> bool:
-    """Return whether a module of the documented or the repaired protocol is edited."""
+    """Return whether a module of the documented or the repaired protocol is edited.
+
+    These are all modules of `reference` outside the folder of the target protocol.
+    """
     return any(not name.startswith(TARGET) for name in edited_files())
 
 
@@ -111,7 +115,8 @@ def record_rules(sources: Mapping[str, bytes]) -> None:
     try:
         with ZipFile(PATH, "w") as archive:
             for name, source in {**sources, **replaced}.items():
-                archive.writestr(ZipInfo(name), source, ZIP_DEFLATED)  # a `ZipInfo` has no date
+                # A bare `ZipInfo` has a fixed date, so the same rules give the same archive.
+                archive.writestr(ZipInfo(name), source, ZIP_DEFLATED)
     except OSError as error:
         raise CommandError(f"{PATH} cannot be written: {error.strerror or error}") from None
     are_rules_edited.cache_clear()
@@ -122,10 +127,10 @@ def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
     recorded, replaced = recorded_sources(), {}
     for name in sorted({*recorded, *sources}):
         old, new = recorded.get(name, b""), sources.get(name, b"")
+        if old == new:
+            continue
         # Annotations count here, because the proof reads them.
-        if old != new and _form(_decoded(old), is_typed=True) != _form(
-            _decoded(new), is_typed=True
-        ):
+        if _form(_decoded(old), is_typed=True) != _form(_decoded(new), is_typed=True):
             replaced[_REPLACED + name] = old
     # If only comments have changed, the last accepted edit is still the same one.
     return replaced or {it: old for it, old in _read_archive().items() if it.startswith(_REPLACED)}
@@ -134,11 +139,16 @@ def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
 def import_recorded_rules() -> None:
     """Let this process, which has not yet imported any rule, import the recorded ones instead.
 
-    A module that the record lacks cannot be imported: the edit would be compared with itself.
-    The target's modules stay the current ones. So does the hash, which is a free choice (PLC-21):
-    under another one, the same faults would hit other copies, and the run would be another.
+    A module that the record lacks cannot be imported, since otherwise the edit would be compared
+    with itself.
+
+    Two parts stay the current ones: the target's modules, and the hash function in `hashing`. An
+    implementation may choose any hash function (PLC-21). But under another one the replicas would
+    be placed elsewhere, so the same faults would hit other copies, and the runs could not be
+    compared.
     """
     package = import_module("malachi_model.reference")
+    # Import the parts that stay current before the archive goes to the front of the search path.
     import_module("malachi_model.reference.target")
     import_module("malachi_model.reference.hashing")
     package.__path__.insert(0, str(PATH))

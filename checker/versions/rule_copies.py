@@ -42,26 +42,36 @@ class RuleCopy:
     def __init__(
         self, trees: Mapping[str, ast.Module], methods: Collection[str], taken: set[str]
     ) -> None:
-        """`methods` names those methods and properties of which the copy has to run its own."""
+        """Prepare a copy from the syntax tree of each file, by its path in `reference`.
+
+        `methods` names those methods and properties of which the copy has to run its own. The trees
+        may contain probes, inserted calls that add the label of a branch to `taken` when it runs.
+        """
         self.trees = dict(trees)
-        """Those that are not compiled yet. Compiling changes a tree."""
+        """The trees that are not compiled yet. Compiling changes a tree, and removes it here."""
         self._methods, self._taken = methods, taken
         self._files = {self._name_of(file): file for file in trees}
+        """The file of each module, by the module's full name."""
         self._modules: dict[str, ModuleType] = {}
+        """The modules that are loaded so far."""
         self._callers: set[str] = set()
+        """The modules from outside `reference` that the copy loads a second time."""
         self._own_classes: dict[type, type] = {}
+        """For each shared class, the class that this version defines under its name."""
         self._builtins = {
             **vars(builtins),
             "__import__": self.import_from,
-            "print": lambda *_values, **_options: None,  # the imported rule has printed it
+            # The imported rule takes the same step, so its output would otherwise appear twice.
+            "print": lambda *_values, **_options: None,
             SHARE: self._share,
             MEMBER: self._member,
         }
 
     def counterpart(self, function: Callable[..., Any]) -> Callable[..., Any]:
-        """Return this version of a function of a module; one from elsewhere stays as it is.
+        """Return this version of a function of `reference`. Any other function stays as it is.
 
-        If this version lacks the function or cannot be loaded, it is the call that raises.
+        If this version lacks the function or cannot be loaded, the result is a function that raises
+        LookupError when it is called.
         """
         if not getattr(function, "__module__", "").startswith(f"{PACKAGE}."):
             return function
@@ -129,7 +139,11 @@ class RuleCopy:
         names: Sequence[str] | None = None,
         level: int = 0,
     ) -> ModuleType:
-        """Do an `import` of the copy: what it takes from `reference` comes from the copy too."""
+        """Act as `__import__` for the copy's modules, so that `reference` means the copy.
+
+        The parameters are those of `__import__`. For `from ..a import b`, `name` is "a", `names` is
+        `["b"]`, `level` is 2, and `importer` has the globals of the importing module.
+        """
         name = resolve_name("." * level + name, importer["__name__"].rpartition(".")[0])
         if name in self._callers:
             return self._module(name)
@@ -153,13 +167,17 @@ class RuleCopy:
         return shared
 
     def _member(self, value: object, name: str) -> object:
-        """Return an attribute of a value; a method or property is that of the copy's class."""
+        """Return an attribute of a value; a method or property is that of the copy's class.
+
+        `value` may be an instance or a class. If the copy has no such method, the lookup is the
+        usual one.
+        """
         instance, kind = (None, value) if isinstance(value, type) else (value, type(value))
         for base in kind.__mro__:
             if base in self._own_classes:
                 own: Any = vars(self._own_classes[base]).get(name)
                 if callable(own) or isinstance(own, property | classmethod):
-                    return own.__get__(instance, kind)
+                    return own.__get__(instance, kind)  # bind the method, or read the property
         return getattr(value, name)
 
 
@@ -170,12 +188,12 @@ class _Sharing(ast.NodeTransformer):
         self._methods = methods
 
     def visit_ClassDef(self, node: ast.ClassDef) -> ast.AST:
-        """Let the name of a class mean the shared one."""
+        """Add the decorator `__share__`, so that the name of the class means the imported class."""
         node.decorator_list.insert(0, ast.Name(SHARE, ast.Load()))
         return self.generic_visit(node)
 
     def visit_Attribute(self, node: ast.Attribute) -> ast.AST:
-        """Look a method up in the copy."""
+        """Rewrite `value.name` as `__member__(value, "name")`, if it reads one of the methods."""
         self.generic_visit(node)
         if node.attr not in self._methods or not isinstance(node.ctx, ast.Load):
             return node

@@ -4,6 +4,11 @@ For example, `majority` in `values.py` is edited. `RuleEdit` then finds that one
 and that `store.step` may use it, through other functions. It loads a copy of each version, in which
 the edited branches of `majority` have probes. A caller gives the same step to both copies: another
 result shows that the edit changes behaviour, and `taken` shows how much of the edit has run.
+
+A *probe* is an inserted call that reports when a branch is taken. A definition's *full name*
+includes its module, as in `malachi_model.reference.target.values.Span.end`. Each copy has its own
+functions, constants and ordinary methods. But both use today's classes, with their fields and
+special methods, and `is_shared` is true of those.
 """
 
 import ast
@@ -55,6 +60,7 @@ class _Version:
         self.texts = {file: source.decode("utf-8-sig") for file, source in sources.items()}
         self.definitions: dict[str, Definition] = {}
         self.by_file: dict[str, Mapping[str, Definition]] = {}
+        """The same definitions by their file, and then by their name within that file."""
         for file, text in self.texts.items():
             module = module_of(file)
             own = self.by_file[file] = stripped_definitions(text)
@@ -65,8 +71,9 @@ class _Version:
             for name, each in own.items()
             if "." in name and isinstance(each.node, ast.FunctionDef)
         }
+        """The bare name of each method, such as `end`, by its full name."""
 
-    def uses(self) -> Iterator[tuple[str, str]]:
+    def dependencies(self) -> Iterator[tuple[str, str]]:
         """Yield the edges of the dependency graph: a definition, and one that it may use.
 
         The graph comes from names alone, so it may have more edges than the real uses.
@@ -76,7 +83,7 @@ class _Version:
             for name, definition in own.items():
                 user = f"{module}.{name}"
                 if isinstance(definition.node, ast.ImportFrom):
-                    yield user, definition.declared
+                    yield user, definition.declared  # the full name of what is imported
                 elif not isinstance(definition.node, ast.ClassDef):
                     yield from ((user, used) for used in self._used_in(definition.node, module))
                 # Whoever uses a class also uses its fields and special methods.
@@ -91,6 +98,7 @@ class _Version:
             elif isinstance(node, ast.Attribute):
                 # Types are not known here, so it may be any method of this name.
                 yield from (full for full, short in self.methods.items() if short == node.attr)
+                # It may also be a function of an imported module, as in `store.step`.
                 if isinstance(node.value, ast.Name) and (
                     imported := self.definitions.get(f"{module}.{node.value.id}")
                 ):
@@ -99,9 +107,9 @@ class _Version:
 
 def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
     """Return the full names of all that the modules with a prefix may use, directly or not."""
-    uses = list(_Version(sources).uses())
-    found = {user for user, _ in uses if user.startswith(prefix)}
-    while more := {used for user, used in uses if user in found} - found:
+    edges = list(_Version(sources).dependencies())
+    found = {user for user, _ in edges if user.startswith(prefix)}
+    while more := {used for user, used in edges if user in found} - found:
         found |= more
     return found
 
@@ -118,12 +126,15 @@ class RuleEdit:
         self._old, self._new = _Version(recorded), _Version(current)
         self.edits = list(self._edits())
         self._users: dict[str, set[str]] = {}
-        for user, used in (*self._old.uses(), *self._new.uses()):
+        """For each definition, those that may use it directly in either version, by full names."""
+        for user, used in (*self._old.dependencies(), *self._new.dependencies()):
             self._users.setdefault(used, set()).add(user)
         self._affected = self._with_users({_full_name(each) for each in self.edits})
+        """The edited definitions, and all that may use them, directly or not."""
         self.taken: set[str] = set()
         """Both copies add the name of each probe that they pass."""
         self.probes: list[Probe] = []
+        """The probes of both copies. `_probed_copy` fills this list and `current_probes`."""
         self.current_probes: dict[tuple[str, str], dict[int, Probe]] = {}
         """For the path and name of each edited function, its probes by their branches' numbers."""
         self.current = self._probed_copy(self._new, self._old)
@@ -135,9 +146,10 @@ class RuleEdit:
 
     @cached_property
     def is_all_probed(self) -> bool:
-        """Whether every edit shows in a probe, which an edited constant of a module does not.
+        """Whether a call that passes no probe is sure to have the same result in both versions.
 
-        If so, a call that passes no probe has the same result in both versions.
+        That is so if each changed definition is a function, which has probes, or is shared by both
+        copies. An edited constant of a module is neither.
         """
         return all(
             isinstance(new.node, ast.FunctionDef) or is_shared(edit.name, new)
@@ -150,12 +162,15 @@ class RuleEdit:
 
     @cached_property
     def _declarations(self) -> list[Declaration]:
-        """The edits that no run may show, or else the constants whose computed value changed."""
+        """The edits that runs might not show, such as those of a constant or a default value.
+
+        If there is none, these are the unedited constants whose computed value has changed.
+        """
         found = []
         for edit in self.edits:
             name = _full_name(edit)
             old, new = self._old.definitions.get(name), self._new.definitions.get(name)
-            owner = name.rpartition(".")[0]
+            owner = name.rpartition(".")[0]  # its class, if it is a member of one
             is_in_both = owner in self._old.definitions and owner in self._new.definitions
             change = Change(edit.name, old, new)
             if is_silent_change(change, self._copies(edit.path), is_owner_in_both=is_in_both):
@@ -178,16 +193,24 @@ class RuleEdit:
         return Copies(module_of(path.removeprefix("reference/")), self.recorded, self.current)
 
     def numbers(self) -> list[int]:
-        """Return the numbers that the edited definitions use in only one of the two versions."""
+        """Return the numbers that the edited definitions use in only one of the two versions.
+
+        For example, if `tries > 3` becomes `tries > 5`, they are 3 and 5. Random runs then try
+        values near these numbers.
+        """
         found: set[int] = set()
         for edit in self.edits:
-            name, (module, recorded, current) = _full_name(edit), self._copies(edit.path)
-            before = numbers_in(self._old.definitions.get(name), module, recorded)
-            found |= before ^ numbers_in(self._new.definitions.get(name), module, current)
+            name, module = _full_name(edit), self._copies(edit.path).module
+            before = numbers_in(self._old.definitions.get(name), module, self.recorded)
+            after = numbers_in(self._new.definitions.get(name), module, self.current)
+            found |= before ^ after
         return sorted(found)
 
     def clauses(self) -> list[str]:
-        """Return the clauses that the edited functions cite, or else their nearest callers."""
+        """Return the ids of the rules, such as TGT-8, that the edited functions' docstrings cite.
+
+        For a function that cites none, take the ids of its nearest callers that do.
+        """
         cited = {
             f"{module_of(file)}.{name}": CLAUSE.findall(ast.get_docstring(each.node) or "")
             for version in (self._old, self._new)
@@ -197,8 +220,11 @@ class RuleEdit:
         }
         edited = {_full_name(each) for each in self.edits}
         citing = frozenset(name for name, clauses in cited.items() if clauses)
-        reached = self._with_users(edited & cited.keys() or edited, ends=citing)
+        # Begin at the edited functions. Only if there is none, begin at the constants and classes.
+        edited_functions = edited & cited.keys()
+        reached = self._with_users(edited_functions or edited, ends=citing)
         found = {clause for name in reached & citing for clause in cited[name]}
+        # Sort by chapter and then by number, so that TGT-9 comes before TGT-10.
         return sorted(found, key=lambda clause: (clause[:3], int(clause[4:])))
 
     def _edits(self) -> Iterator[Edit]:
@@ -218,7 +244,10 @@ class RuleEdit:
                 yield edit, self._old.definitions[name], self._new.definitions[name]
 
     def _with_users(self, names: set[str], ends: frozenset[str] = frozenset()) -> set[str]:
-        """Return some definitions with all that use them, but not through one of `ends`."""
+        """Return some definitions together with all that use them, directly or not.
+
+        A definition in `ends` is included if the search reaches it, but its users are not followed.
+        """
         found, waiting = set(names), list(names - ends)
         while waiting:
             users = self._users.get(waiting.pop(), set()) - found
@@ -235,10 +264,11 @@ class RuleEdit:
                 full, node = f"{module_of(file)}.{name}", definition.node
                 if full not in self._affected or not isinstance(node, ast.FunctionDef):
                     continue
-                # A cached result passes no probe.
+                # Remove any cache, because a call that it answers would pass no probe.
                 node.decorator_list = [it for it in node.decorator_list if not _is_cache(it)]
                 if full in edited and not is_shared(name, definition):
                     self._add_probes(node, edited[full], version, other)
+        # The copy has to run its own version of each method that the edit may affect.
         methods = {short for full, short in version.methods.items() if full in self._affected}
         return RuleCopy(trees, methods, self.taken)
 
@@ -249,6 +279,8 @@ class RuleEdit:
         full, is_recorded = _full_name(edit), version is self._old
         name = f"{'recorded' if is_recorded else 'current'} {full}"
         call = Probe(name, None, edit.path, node.lineno, edit.name, "never called", is_recorded)
+        # The versions are compared without docstrings and annotations. `node` still has those, but
+        # its branches have the same numbers.
         stripped, counterpart = version.definitions[full].node, other.definitions.get(full)
         assert isinstance(stripped, ast.FunctionDef)
         branches = edited_branches(stripped, counterpart.node if counterpart else None)

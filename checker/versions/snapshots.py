@@ -11,13 +11,19 @@ worker may have loaded the other one in between. That is why the times of the fi
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.processes import STARTED
 from malachi_model.checker.versions.recorded_rules import current_sources
 
-Stamp = tuple[float, float, int]
-"""When a file's status and its content last changed, and its size."""
+
+class Stamp(NamedTuple):
+    """What changes when a file is saved."""
+
+    status_changed_at: float
+    content_changed_at: float
+    size: int
 
 
 class Snapshot:
@@ -29,10 +35,15 @@ class Snapshot:
         self._stamps = self._current_stamps()
         self.rules = current_sources()
         """The modules of `reference`, by their paths in it."""
-        # This process imported the rules before it got here. A time in the future says nothing
-        # about that: it comes from a file server whose clock is ahead.
+        # This process imported the rules before it took the stamps, so a file that was saved since
+        # the process `STARTED` counts as changed too. A time in the future does not count, because
+        # it comes from a file server whose clock is ahead.
         now = time.time()
-        self._saved_early = [it for it, stamp in self._stamps.items() if STARTED <= stamp[0] <= now]
+        self._saved_early = [
+            path
+            for path, stamp in self._stamps.items()
+            if STARTED <= stamp.status_changed_at <= now
+        ]
 
     def changed_file(self) -> str | None:
         """Return a file that was saved, added or removed since this process began, or None."""
@@ -50,5 +61,5 @@ class Snapshot:
                 with suppress(FileNotFoundError):  # it has just been removed
                     status = path.stat()
                     name = path.relative_to(INSTALLED).as_posix()
-                    stamps[name] = status.st_ctime, status.st_mtime, status.st_size
+                    stamps[name] = Stamp(status.st_ctime, status.st_mtime, status.st_size)
         return stamps
