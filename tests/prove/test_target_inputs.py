@@ -15,7 +15,7 @@ from malachi_model.checker.prove.paths import Explorer
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof, names, narrowing, typed
 from malachi_model.checker.prove.target.constants import modules_in
-from malachi_model.checker.prove.target.obligations import obligations
+from malachi_model.checker.prove.target.obligations import obligations, steps_of_roles
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.sampling import Sampler
 from malachi_model.checker.prove.target.scene import Scene
@@ -137,7 +137,7 @@ def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
 
 @pytest.mark.slow
 @pytest.mark.long_except("a vnode gets Forward", "a frontend gets View")
-@pytest.mark.parametrize("name", [name for name in obligations() if " gets " in name])
+@pytest.mark.parametrize("name", list(steps_of_roles()))
 def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
     result = prove_obligation(name, sampler=Sampler(150))
 

@@ -14,6 +14,10 @@ the replica set. The lengths of copies are counted from the segment's start.
 once its removal has been requested. A copy is *sound* if it is open or fenced, and *whole* if it
 reaches the sealed end. Its `move` numbers the replica move for which it was healed. `ascending(a,
 b)` means a <= b.
+
+A range has three counters: the segment numbers below which its segments are `opened`, `expired` and
+`covered`. The history locates the batch of just one arbitrary request, the *watched* one. `either`
+and `integer_if` build the term "if condition then a else b", without branching.
 """
 
 from dataclasses import replace
@@ -32,6 +36,7 @@ from malachi_model.checker.prove.target.conditions import Claim, claim
 from malachi_model.checker.prove.target.history import (
     AnyHistory,
     AnySegment,
+    Key,
     Write,
     batch_size,
     limits_key,
@@ -70,7 +75,8 @@ def write_batch(segment: AnySegment, disk: Disk, request: RequestId) -> Changed:
     size = segment.bytes_below(segment.written) + batch_size(Piece(request, 0, count))
     # The history records the offset of only one arbitrary batch, the watched one. That offset
     # changes only if this is the watched request.
-    is_placed, place, _ = segment.watched
+    is_placed, place, _end = segment.watched
+    # Three things change: the segment, its size in bytes at the new length, and the primary's copy.
     after = (
         history.changed(
             segment.key,
@@ -92,17 +98,21 @@ def only_an_open_primary_writes_a_batch_once(
 
     "Once" is stated for the watched request. That can be any request, so it holds for all.
     """
-    history = segment.history
+    history, primary = segment.history, segment.first[0]
+    is_written_already, _first, _end = segment.watched
     return all_of(
-        all_of(segment.is_opened, same_disk(disk, segment.first[0]), segment.copy(disk).is_open),
-        implies(history.is_watched(request), negation(segment.watched[0])),
+        all_of(segment.is_opened, same_disk(disk, primary), segment.copy(disk).is_open),
+        implies(history.is_watched(request), negation(is_written_already)),
         ascending(1, history.count_of(request)),
         ascending(segment.bytes_below(segment.written) + 1, history.settings.segment_max_bytes),
     )
 
 
 def change_copy(segment: AnySegment, disk: Disk, new: CopyHistory, *, is_damage: bool) -> Changed:
-    """Set a copy's status, end and move. Its confirmed end changes only if it stays open."""
+    """Set a copy's status, end and move. Its confirmed end changes only if it stays open.
+
+    `is_damage` says that the current event damages this copy, which allows it to lose its records.
+    """
     confirmed = integer_if(new.is_open, new.end, segment.copy(disk).confirmed)
     after = segment.history.changed(
         (*segment.key, *disk),
@@ -122,8 +132,8 @@ def change_copy(segment: AnySegment, disk: Disk, new: CopyHistory, *, is_damage:
 
 def a_copy_ends_after_a_written_batch(segment: AnySegment, new: CopyHistory) -> Formula:
     """[TGT-3] A copy is of an opened segment, and ends after a batch that the primary wrote."""
-    is_empty = implies(negation(new.is_sound), equal(new.end, segment.start))
-    return all_of(segment.is_opened, segment.is_end(new.end), is_empty)
+    is_empty_unless_sound = implies(negation(new.is_sound), equal(new.end, segment.start))
+    return all_of(segment.is_opened, segment.is_end(new.end), is_empty_unless_sound)
 
 
 def a_closed_copy_never_opens_again(old: CopyHistory, new: CopyHistory) -> Formula:
@@ -170,9 +180,8 @@ def only_a_whole_copy_is_healed(segment: AnySegment, disk: Disk, new: CopyHistor
 
 def open_segment(segment: AnySegment, start: int, replicas: tuple[Disk, ...]) -> Changed:
     """Open the next segment of a range, at the offset `start` and on these replicas."""
-    after = segment.history.changed(segment.key[:1], opened=segment.id.seq + 1).changed(
-        segment.key, start=start
-    )
+    after = segment.history.changed(_key_of_range(segment), opened=segment.id.seq + 1)
+    after = after.changed(segment.key, start=start)
     for which in ("first", "listed"):
         after = _with_replicas(after, segment, which, replicas)
     return Changed(after, (claim(a_segment_opens_at_the_last_seal, segment, start, replicas),))
@@ -224,7 +233,7 @@ def a_move_lists_only_a_copy_healed_for_it(
 def expire_below(history: AnyHistory, range_id: RangeId, seq: int) -> Changed:
     """Expire all segments of a range whose numbers are below `seq`."""
     last = history.segment(SegmentId(range_id, Sequence(seq - 1)))
-    after = history.changed(last.key[:1], expired=seq)
+    after = history.changed(_key_of_range(last), expired=seq)
     return Changed(after, (claim(a_segment_expires_only_on_request, last),))
 
 
@@ -248,6 +257,11 @@ def _with_replicas(
     return history
 
 
+def _key_of_range(segment: AnySegment) -> Key:
+    """Return the key of a segment's range, which is the segment's key without its number."""
+    return segment.key[:1]
+
+
 def predecessor(segment_id: SegmentId) -> SegmentId:
     """Return the id of the previous segment of the same range."""
     return SegmentId(segment_id.range_id, Sequence(segment_id.seq - 1))
@@ -260,7 +274,7 @@ def request_removal(segment: AnySegment, is_requested: Formula) -> Changed:
     """Record that a segment and all earlier ones may be removed, if `is_requested` holds."""
     is_new = all_of(is_requested, negation(segment.is_covered))
     covered = integer_if(is_new, segment.id.seq + 1, segment.range.covered)
-    return Changed(segment.history.changed(segment.key[:1], covered=covered))
+    return Changed(segment.history.changed(_key_of_range(segment), covered=covered))
 
 
 def exceed_limits(segment: AnySegment, limits: RetentionPolicy, is_over: Formula) -> Changed:
@@ -273,9 +287,8 @@ def exceed_limits(segment: AnySegment, limits: RetentionPolicy, is_over: Formula
     after = integer_if(
         all_of(is_over, ascending(before, segment.id.seq)), segment.id.seq + 1, before
     )
-    return Changed(
-        segment.history.changed((*segment.key[:1], *limits_key(limits)), over_limits=after)
-    )
+    key = (*_key_of_range(segment), *limits_key(limits))
+    return Changed(segment.history.changed(key, over_limits=after))
 
 
 def lose_disk(history: AnyHistory, disk: Disk) -> Changed:

@@ -7,6 +7,11 @@ messages, checks each value against its annotation, and claims the invariant of 
 
 For example, a frontend that stored a segment with an invented seal would fail the claim that a
 vnode once listed that segment. A value of the wrong type leaves the proof undecided.
+
+Many inputs are *lazy*: a field is chosen only when it is first read, and each choice multiplies the
+execution paths. So this module avoids reading what the step has not changed. For example,
+`is_kept(a, b, "metadata")` says that both have the very same metadata, without reading it.
+`scene.require(condition, ...)` adds a claim for the solver to prove.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -79,11 +84,13 @@ def a_view_is_kept_under_its_name(views: Map[TopicName, Topic]) -> Formula:
 def require_closure(scene: Scene, may_send: Collection[type] = ()) -> None:
     """Claim that the state and the messages of a step are valid inputs of the next one.
 
-    `may_send` are the messages about requests whose conditions the caller has claimed.
+    By default, a step may send no message that makes or confirms a client's request. `may_send`
+    lists the kinds of message that are exempt, because the caller has made its own claims about
+    them.
     """
     scene.require_guarantees(*scene.sends)
-    walk, node = _Walk(scene), scene.states[-1]
-    walk.visit(node, node.__class__, "the state")
+    walk, state_after = _Walk(scene), scene.states[-1]
+    walk.visit(state_after, state_after.__class__, "the state")
     for _, message in scene.sends:
         walk.visit(message, messages.Message, "a message")
         if message.__class__ not in may_send:
@@ -97,23 +104,29 @@ _STAND_INS: dict[type, tuple[type, ...]] = {
     bytes: (str, Origin),
     Record: (Chunk,),
 }
+# For each declared type, a class whose subclasses may all represent it. The proof's names are
+# subclasses of `str`, and `Run` and `AnySet` are its symbolic tuples and sets.
+_BASES_OF_STAND_INS: dict[type, type] = {str: str, tuple: Run, frozenset: AnySet}
 
 
 @cache
 def _member(hint: Hint, kind: type) -> Hint:
-    """Return the member of a union to which the values of a class belong, or None."""
+    """Return the member of the union `hint` to which values of the class `kind` belong, or None.
+
+    For example, `tuple[int, ...] | None` and `tuple` give `tuple[int, ...]`. A type that is no
+    union counts as a union with one member.
+    """
     for member in alternatives(hint):
         if isinstance(member, NewType):
             if found := _member(member.__supertype__, kind):
                 return found
             continue
-        wanted = origin_of(member) or member
+        wanted = origin_of(member) or member  # the class without its type arguments
         if (
             kind is wanted
             or kind in _STAND_INS.get(wanted, ())
-            or kind in map(type, listed_values(member))
-            # A name is a subclass of `str`. `Run` and `AnySet` are the symbolic tuples and sets.
-            or issubclass(kind, {str: str, tuple: Run, frozenset: AnySet}.get(wanted, ()))
+            or kind in map(type, listed_values(member))  # as for `Literal["a", "b"]`
+            or issubclass(kind, _BASES_OF_STAND_INS.get(wanted, ()))
         ):
             return member
     return None
@@ -125,9 +138,14 @@ class _Walk:
     def __init__(self, scene: Scene) -> None:
         self.scene = scene
         self.seen: dict[int, object] = {}
+        """The visited values by `id`. Holding them keeps Python from reusing their ids."""
 
     def visit(self, value: Any, hint: Hint, where: str) -> None:  # noqa: ANN401 - of any type
-        """Check a value against its type, and claim the invariants of its parts."""
+        """Check a value against its type, and claim the invariants of its parts.
+
+        `where` names the value for a report. If its type is wrong, that is noted in
+        `scene.uncovered`, which leaves the proof undecided.
+        """
         kind = value.__class__
         if kind is int and hint is int:
             return
@@ -160,14 +178,18 @@ class _Walk:
             scene.require(a_proposal_is_a_head_for_frontends, scene.history, value)
         hints = field_types(kind)
         # The unchanged fields of a lazy input are valid already, and reading them would cost paths.
-        for name in value.lazy_changes if type(value) is Lazy else hints:
+        new_fields = value.lazy_changes if type(value) is Lazy else hints
+        for name in new_fields:
             if kind is Proposal and name == "head":
-                continue  # the one segment that was never listed
+                continue  # a proposed segment is not listed yet, so the claim on segments is false
             self.visit(getattr(value, name), hints[name], f"{kind.__name__}.{name}")
 
 
 def _parts(collection: Any, hints: tuple[Hint, ...]) -> Iterable[tuple[object, Hint]]:  # noqa: ANN401 - of any type
-    """Return the elements of a collection, or its keys and values, each with its type."""
+    """Return the elements of a collection, or its keys and values, each with its type.
+
+    `hints` are the arguments of the collection's type, such as `(int, ...)` for `tuple[int, ...]`.
+    """
     if isinstance(collection, Map):
         return (part for entry in collection.items() for part in zip(entry, hints, strict=True))
     if isinstance(collection, frozenset) or ... in hints:

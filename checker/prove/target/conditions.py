@@ -70,7 +70,8 @@ _SENT_BY_CLAUSE = {
 
 def guarantee_of(kind: type) -> Condition:
     """Return the condition that each message of a kind keeps its guarantee."""
-    words = re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower()
+    words = re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower()  # SendTail becomes send_tail
     sentence = f"{kind.__name__} guarantees: {sentence_of(kind)}"
-    clause = _SENT_BY_CLAUSE.get(kind.__name__, "TGT-8")  # that of the theorem
+    # For a kind that the table lacks, cite the rule of the main theorem.
+    clause = _SENT_BY_CLAUSE.get(kind.__name__, "TGT-8")
     return Condition(f"the_guarantee_of_{words}", clause, sentence)

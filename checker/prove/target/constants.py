@@ -5,7 +5,8 @@ would pass unnoticed. This static check therefore requires that some path has co
 constant with an unknown integer, which can lie on either side of it.
 
 For example, `if size > 65536` is tested, because `size` is an unknown. `segments[-1000:]` is not,
-and leaves the proof undecided. A constant is large if it exceeds `FEW`.
+and leaves the proof undecided. A constant is large if it exceeds `FEW`, the most entries that a
+collection has in the proof.
 
 The constants are read from the source, because each release of Python compiles them differently.
 """
@@ -55,7 +56,11 @@ def modules_in(package: ModuleType) -> list[ModuleType]:
 
 @cache
 def string_keys() -> tuple[object, ...]:
-    """Return the strings in the tables of the roles, among which any string may be looked up."""
+    """Return the strings that are keys of a dict literal, or in a set literal, in the roles.
+
+    A role may look an unknown string up in such a table, so the proof has to try each of these
+    keys.
+    """
     tables = (
         node.keys if isinstance(node, ast.Dict) else node.elts
         for module in modules_in(target)
@@ -67,10 +72,14 @@ def string_keys() -> tuple[object, ...]:
 
 
 def untested_constants(compared: Collection[int], skipped: Collection[str] = ()) -> list[str]:
-    """Describe each constant that may be a limit beyond the proof, outside `skipped`."""
+    """Describe each constant that may be a limit which the proof never reaches.
+
+    `compared` has the absolute values of the numbers with which some path has compared an unknown.
+    `skipped` names functions whose constants are not reported, as in "target.store.append".
+    """
     # `x < 100` and `x >= 100` are both kept as a comparison with 99.
     tested = {number + near for number in compared for near in (-1, 0, 1)}
-    untested = {pair for pair in large_constants() if abs(pair[1]) not in tested}
+    untested = {(where, number) for where, number in large_constants() if abs(number) not in tested}
     return sorted(
         f"{where} has the constant {number:,}, which the proof never compared with an unknown"
         for where, number in untested | set(_small_limits())
@@ -96,11 +105,13 @@ def _limits_in(node: ast.AST, module: ModuleType, least: int) -> Iterator[int]:
     A constant that is directly compared is skipped, because branch coverage checks it. In a slice,
     2 already counts, because `[-2:]` drops nothing from the proof's tuples of two.
     """
+    # The value of a named constant or of a literal. Any other node gives something that is no int.
     number = vars(module).get(node.id) if isinstance(node, ast.Name) else vars(node).get("value")
     if type(number) is int and least <= abs(number) <= FEW + 1:
         yield number
     for part in ast.iter_child_nodes(node):
-        if not (isinstance(node, ast.Compare) and isinstance(part, ast.Constant | ast.Name)):
+        is_compared = isinstance(node, ast.Compare) and isinstance(part, ast.Constant | ast.Name)
+        if not is_compared:
             yield from _limits_in(part, module, 2 if isinstance(node, ast.Slice) else least)
 
 
@@ -119,7 +130,8 @@ def constants_of(module: ModuleType) -> Iterator[tuple[str, int]]:
     """Yield each function of a module with each number that it has, literally or by a name."""
     names = dict(vars(module))
     for kind in filter(isclass, vars(module).values()):
-        # `self.LIMIT` does not say which class it means.
+        # The source `self.LIMIT` does not say which class it means, so the integer constants of
+        # all classes go into the one table of names.
         if kind.__module__.startswith(target.__name__):
             names |= {name: each for name, each in vars(kind).items() if type(each) is int}
     for name, definition in definitions(ast.parse(getsource(module)).body):
@@ -145,7 +157,8 @@ def _code_of_functions(node: ast.AST) -> Iterator[ast.AST]:
 def _constants_in(node: ast.AST, names: Mapping[str, object]) -> Iterator[int]:
     """Yield the numbers that the code under a node uses, with names resolved through `names`."""
     yield from _numbers_in(_value_of(node, names))
-    # `64 * 1024` is one constant. In `LIMIT * 4`, however, `LIMIT` is one as well.
+    # `64 * 1024` is one constant, so do not descend into an expression that has a value without
+    # any names. In `LIMIT * 4`, however, `LIMIT` is a constant as well.
     if _value_of(node, {}) is None:
         for part in ast.iter_child_nodes(node):
             yield from _constants_in(part, names)
@@ -159,6 +172,7 @@ def _value_of(node: ast.AST, names: Mapping[str, object]) -> object:
         case ast.Name(name):
             return names.get(name)
         case ast.Attribute(owner, name):
+            # Either `module.LIMIT`, or `self.LIMIT`, which `names` has under its bare name.
             holder = _value_of(owner, names)
             return vars(holder).get(name) if isinstance(holder, ModuleType) else names.get(name)
         case ast.UnaryOp(operation, operand):

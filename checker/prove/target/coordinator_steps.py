@@ -11,6 +11,21 @@ reaches the sealed end.
 A tick reads all of the state, and all combinations would have too many paths. So it is proved in
 separate *cases* (see `narrowing`), which mainly differ in who has reported what. A *closing* is an
 active segment that is being fenced, and a *brief* view is one that omits segments.
+
+The `scene` is one execution path of the symbolic execution:
+
+- `integer` returns an unknown, and `pick` and `may` return different options on different paths.
+  The same name gives the same value throughout a path. `widen` returns its first option in a proof,
+  and any option when paths are sampled with wider bounds.
+- `assume` and `draw.assume` restrict the inputs, and `require` adds a claim for the solver.
+- `consider` assumes the invariant of a disk's copies. `give` marks an input whose invariant is
+  assumed, so the step may pass it on unproved.
+- `before` and `history` are the history variables before and after the step.
+- `brokers` are the replicas of a segment and, last, one *spare* broker.
+
+`build` makes any value of a class. It calls a function that it gets for a field only when the step
+reads that field. `NAME` and `OTHER` are two topics, and `ROOT` is the first range of `NAME`.
+`ascending(a, b)` means a <= b.
 """
 
 from functools import partial
@@ -135,9 +150,11 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
     # One copy of any segment, which the view need not have, at the first broker or the spare.
     if case in {narrowing.NO_VIEW, narrowing.ANY_COPY}:
         range_id = listings.any_range(scene, "reported range")
-        topic, place = scene.pick("it is about and from", (NAME, 0), (NAME, -1), (OTHER, -1))
+        first, spare = brokers[0], brokers[-1]
+        options = (NAME, first), (NAME, spare), (OTHER, spare)
+        topic, sender = scene.pick("it is about and from", *options)
         range_id = range_id._replace(topic=topic)
-        disk = listings.disk_on(scene, "reported", brokers[place])
+        disk = listings.disk_on(scene, "reported", sender)
         return [_any_inventory(scene, disk, listings.segment_id(scene, range_id=range_id))]
     # Two copies on the first broker.
     if case is narrowing.TWO_COPIES:
@@ -155,6 +172,7 @@ def _inventories_for_a_tick(scene: Scene, views: Map[TopicName, Topic]) -> list[
 def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
     """Return inventories about a segment of the view: from all replicas, one broker or two."""
     case, brokers = scene.case, scene.brokers
+    # All replicas report, with one status and one end.
     if case in {narrowing.ALL_INVENTORIES, narrowing.LEFTOVER}:
         about = [listed.id] if scene.may("they have a copy") else []
         status, end = partial(scene.pick, "reported status", *Status), scene.integer("reported end")
@@ -165,9 +183,11 @@ def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
         if case is narrowing.LEFTOVER:
             found.append(_inventory_of(scene, brokers[-1], listed.id, status=status))
         return found
+    # One broker reports.
     if case is not narrowing.TWO_INVENTORIES:
         senders = (brokers[0], brokers[-1]) if case is narrowing.WITH_MEMBERS else brokers
         return [_inventory_of(scene, scene.pick("it is from", *senders), listed.id)]
+    # Two brokers report, each a fenced copy, a damaged one or none.
     inventories = []
     for broker in scene.pick("they are from", *combinations(brokers, 2)):
         status = partial(scene.pick, f"status at b{broker}", Status.FENCED, Status.DAMAGED)
@@ -176,7 +196,11 @@ def _inventories_about(scene: Scene, listed: Segment) -> list[Inventory]:
 
 
 def _wider_inventories(scene: Scene, views: Map[TopicName, Topic]) -> list[Inventory]:
-    """Return inventories of any brokers, about two segments that may be listed or not."""
+    """Return inventories of any brokers, about two segments that the views may have or not.
+
+    Only sampling with wider bounds uses these. Either every broker reports both segments, or each
+    broker and each of its copies is chosen separately.
+    """
     logs = [
         view.logs[range_id] for _, view in sorted(views.items()) for range_id in sorted(view.logs)
     ]
@@ -205,9 +229,9 @@ def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
     def views() -> Map[TopicName, Topic]:
         if scene.case is narrowing.NO_VIEW or (kind is not Tick and not scene.may("it has a view")):
             return Map()
-        has_two = scene.widen(
-            "it has two views", scene.case.name == narrowing.TWO_TOPICS.name, True
-        )
+        # The case with two topics has variants, which share its name.
+        is_case_of_two = scene.case.name == narrowing.TWO_TOPICS.name
+        has_two = scene.widen("it has two views", is_case_of_two, True)
         names = (NAME, OTHER) if has_two else (NAME,)
         return Map(
             (name, listings.topic(scene, f"view of {name}", name, listings.past_log))
@@ -238,6 +262,7 @@ def _any_coordinator(scene: Scene, kind: type) -> Coordinator:
 def take_step(scene: Scene, kind: type) -> None:
     """Let any coordinator take one step on any event of a kind."""
     before, event = _any_coordinator(scene, kind), arbitrary.event(scene, kind, COORDINATOR)
+    # `Start` follows a crash, which leaves only the durable fields of the state.
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
     # An `Expire` is justified by the coordinator's clock, so the history has to record first which
@@ -261,7 +286,11 @@ def take_step(scene: Scene, kind: type) -> None:
 
 
 def _note_requests(scene: Scene, now: int) -> None:
-    """Let the history know which segments are over a limit by this coordinator's clock."""
+    """Let the history know which segments are over a limit by this coordinator's clock.
+
+    `scene.true_topics` are the coordinator's views. In the history, a *request* is what permits a
+    segment's removal. A segment of a deleted topic gets one at once.
+    """
     for view in scene.true_topics:
         for range_id in sorted(view.logs):
             for segment_id, is_due in segments_due(scene.settings, view, range_id, now):

@@ -21,7 +21,9 @@ class Returns:
 
     def __init__(self) -> None:
         self.returned: set[str] = set()
+        """The full names of the functions that have returned on some finished path."""
         self.called: set[str] = set()
+        """The full names of the functions that were called on some finished path."""
         self._functions = {
             f"{module.__name__}.{each.__code__.co_qualname}": each
             for module in modules_in(reference)
@@ -29,8 +31,10 @@ class Returns:
             for each in functions_in(module)
             if each.__closure__ is None  # `track_call` cannot patch the others
         }
-        self._called: set[str] = set()
+        self._called_on_this_path: set[str] = set()
+        """The patched functions add their own names to this set."""
         self._undo: dict[str, Callable[[], None]] = {}
+        """For each patched function, a function that removes the patch."""
 
     @contextmanager
     def tracking(self) -> Iterator[None]:
@@ -45,16 +49,18 @@ class Returns:
 
     def end_path(self, error: BaseException | None) -> None:
         """Note that each function that was called has returned, unless `error` has ended it."""
-        ended = self._called.intersection(self.ended_by(error)) if error and self._called else set()
-        self.returned |= self._called - ended
-        self.called |= self._called
-        self._called.clear()
+        called = self._called_on_this_path
+        ended = called.intersection(self.ended_by(error)) if error and called else set()
+        self.returned |= called - ended
+        self.called |= called
+        called.clear()
         # Tracking stops at a function's first call. Track these again, since they may return later.
         for name in ended:
             self._track(name)
 
     def ended_by(self, error: BaseException) -> list[str]:
         """Return the functions that an error has passed through, the innermost last."""
+        # A frame of `f.<locals>.g` counts as one of the outer function `f`.
         names = (
             f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname.partition('.<')[0]}"
             for frame, _ in walk_tb(error.__traceback__)
@@ -62,5 +68,5 @@ class Returns:
         return [name for name in names if name in self._functions]
 
     def _track(self, name: str) -> None:
-        """Patch a function so that its next call adds its name to `_called`."""
-        self._undo[name] = track_call(self._functions[name], name, self._called)
+        """Patch a function so that its next call adds its name to `_called_on_this_path`."""
+        self._undo[name] = track_call(self._functions[name], name, self._called_on_this_path)

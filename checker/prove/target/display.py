@@ -6,6 +6,11 @@ one, with numbers from 0 to 9 and with segments to which little has happened.
 
 Brokers are shown as b1, b2 and so on, further disks of b1 as b1' and b1'', clients as p1 and p2,
 and segment 3 of range 0 as r0/s3.
+
+A `Valuation` is a model of the solver: a function from the text of a term or formula to its value.
+A `Lazy` value is a dataclass whose fields are chosen only when the step reads them. A `Run` is a
+sequence of records of unknown length, in `pieces`. The *history* is what has really happened to the
+segments, which no node can see.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -49,12 +54,14 @@ class _Printer:
         self.value_of = value_of
         self.terms: dict[str, int] = {}
         """The integers that were shown, with their values."""
+        # The numbers of the brokers, of each broker's disks and of the clients, in the order in
+        # which they were first shown. A position in one of these lists gives the name to show.
         self._brokers = list(range(1, brokers + 1))
         self._disks: dict[str, list[int]] = {}
         self._clients: list[int] = []
 
     def number(self, value: Any) -> int:  # noqa: ANN401 - an integer
-        """Return the value of an integer."""
+        """Return the value of an integer in the counterexample, and note it in `terms`."""
         term = smt_term(value)
         self.terms[term] = self.value_of(term)
         return self.terms[term]
@@ -105,7 +112,10 @@ class _Printer:
                 return self._collection(value)
 
     def address(self, to: object) -> str:
-        """Format the name of a node. That of a broker is an integer."""
+        """Format the name of a node: a plain string, or an integer for a broker.
+
+        A symbolic string (`AnyString`) is the unknown sender of the event.
+        """
         if type(to) is AnyString:
             return "the one who asked"
         return to if isinstance(to, str) else f"b{self._place(self._brokers, to) + 1}"
@@ -155,7 +165,10 @@ class _Printer:
         return f"{kind.__name__}({', '.join(shown)})"
 
     def _texts(self, kind: type, values: Mapping[str, object]) -> dict[str, str]:
-        """Format each field that is worth showing, and return the texts by field name."""
+        """Format each field that is worth showing, and return the texts by field name.
+
+        Fields that are empty, unread or in `_LEFT_OUT` are omitted.
+        """
         texts = {
             name: self.address(values[name]) if hint is Broker else self.text(values[name])
             for name, hint in field_types(kind).items()
@@ -201,11 +214,13 @@ def _fields_of(value: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
 
 
 def _histories(scene: Scene, printer: _Printer) -> Iterator[str]:
-    """Yield the history of each named segment. The one that the event is about comes first."""
+    """Yield the history of each segment that the path has named, beginning with the event's."""
+    # The path has stored the id of the event's segment under this name, if it has one.
     subject = scene.draw.made.get("segment.id")
     ordered = sorted(scene.segment_ids, key=lambda each: each is not subject)
-    by_key = {printer.text(it): it for it in ordered}
-    for segment_id in [*by_key.values()][:MOST_SEGMENTS]:
+    # Different unknowns may be the same segment in this counterexample, so show each text once.
+    by_text = {printer.text(it): it for it in ordered}
+    for segment_id in [*by_text.values()][:MOST_SEGMENTS]:
         yield printer.history(scene.before.segment(segment_id))
 
 
@@ -226,11 +241,12 @@ def counterexample_json(
     tried: set[str] = set()
     while True:
         printer = _Printer(value_of, len(scene.brokers))
-        shown = _described(name, scene, broken, printer)
+        shown = _described(name, scene, broken, printer)  # this fills `printer.terms`
         terms = [term for term in printer.terms if term not in tried]
         if not terms:
             return shown
         tried.update(terms)
+        # The groups of wishes are a stack, so simple histories are tried before small numbers.
         groups = [[f"(<= 0 {term} {SMALL})" for term in terms]]
         if not granted:
             groups.append(_plain_histories(scene))
@@ -254,7 +270,11 @@ def _plain_histories(scene: Scene) -> list[str]:
 
 
 def _described(name: str, scene: Scene, broken: Condition, printer: _Printer) -> dict[str, object]:
-    """Return the counterexample as JSON: lines for the inputs, the changes and the messages."""
+    """Return the counterexample as JSON: lines for the inputs, the changes and the messages.
+
+    A lemma about one function has `scene.arguments`, and the step of a role has `scene.event`. A
+    lemma about the history alone has neither.
+    """
     before = [f"{what}: {printer.text(value)}" for what, value in scene.arguments.items()]
     changes = []
     if scene.event is not None:

@@ -10,6 +10,16 @@ that the event may be about, and another one, which exposes a step that mixes jo
 
 The same name gives the same unknown throughout a path. `build` calls a function that it gets for a
 field only when the step reads that field. `ascending(a, b)` means a <= b.
+
+The `scene` is one execution path of the symbolic execution:
+
+- `pick` and `may` return different options on different paths. `vary` does so only if the current
+  *case* (a subset of the inputs) varies that aspect, and otherwise returns its first option. A case
+  that `is_wide` has wider bounds, and is only sampled.
+- `draw.assume` restricts the inputs, and `require` adds a claim for the solver.
+
+`changed_fields`, `is_kept` and `is_copy_of` compare a value before and after the step, without
+reading the fields that the step has left alone.
 """
 
 from functools import partial
@@ -62,9 +72,12 @@ def a_job_keeps_its_request(history: History, key: RequestId, job: Job, asked: o
     operation = job.operation
     if key != job.request:
         return False
-    if isinstance(operation, Produce):  # perhaps a part, which no client has asked for
+    # A produce may be a part, which no client has sent, so compare it with the history instead. It
+    # has to be for `NAME`, the one topic that requests name in the proof.
+    if isinstance(operation, Produce):
         return operation.topic is NAME and history.is_batch_of(key, operation.records)
     if isinstance(asked, Consume | Commit) and isinstance(asked.cursor, Cursor):
+        # A client may send a cursor with a negative source, which must not get into a job.
         return operation is asked and ascending(0, asked.cursor.source)
     return operation is asked
 
@@ -94,6 +107,7 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
     """
 
     def operation() -> object:
+        # Only a part has a `batch`, the id of the client's request, and a part always produces.
         only = None if job.batch is None else Produce
         return arbitrary.operation(scene, f"{name}.operation", job.request, only, is_checked=True)
 
@@ -102,6 +116,7 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
         return arbitrary.request(scene, f"{name}.batch") if is_part else None
 
     def places() -> object:
+        """Return the indexes of a part's records in its batch, or any tuple for another job."""
         if job.batch is None:
             return any_of_type(scene, tuple[int, ...], f"{name}.places")
         return parts.any_places(scene, f"{name}.places", job.request, job.batch)
@@ -120,6 +135,7 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
 
     narrowed: dict[str, object] = {"operation": operation, "segment": segment, "page": page}
     narrowed |= {"batch": batch, "places": places}
+    # To save paths, a case that does not vary jobs gives a job a segment only at a `Served`.
     if Varies.JOBS not in scene.case.varies and kind is not Served:
         narrowed["segment"] = None
     job: Job = build(scene, Job, name, **narrowed | fixed)
@@ -127,35 +143,45 @@ def _any_job(scene: Scene, name: str, kind: type, **fixed: object) -> Job:
 
 
 def _any_jobs(scene: Scene, kind: type) -> list[Job]:
-    """Return a job that the event may be about, and one that it is not about."""
+    """Return a job that the event may be about, and usually one that it is not about."""
     job = _any_job(scene, "job", kind)
     if scene.case.is_wide:
         return [job, *_wider_jobs(scene, job, kind)]
-    if kind is Tick:  # which is about all jobs
+    if kind is Tick:  # a tick is about all jobs
         return [job]
     if kind is Fenced:
-        # A `Fenced` names a segment and no request. So the other job is fencing a segment too: the
-        # same one, or one of another range. The clients are ordered, which makes them differ.
-        is_shared = Varies.SHARED_CLOSINGS in scene.case.varies
-        if is_shared:  # two heads with one id are the same, which saves paths
-            head = listings.head(scene)
-            scene.draw.made |= {"job.closing head": head, "other closing head": head}
-        closing = arbitrary.closing(scene, "other closing")
-        ranges = closing.segment.id.range_id, listings.segment_id(scene).range_id
-        other = _any_job(scene, "other job", kind, closing=closing)
-        pair = job.request.client, other.request.client
-        scene.draw.assume(lambda: pair[0] < pair[1])
-        if not is_shared:
-            scene.draw.assume(lambda: ranges[0] != ranges[1])
-        return [job, other]
+        return [job, _other_fencing_job(scene, job)]
     other = _any_job(scene, "other job", kind)
+    # The other job's id differs from those of the first job and of the event's request.
     request, known = other.request, (job.request, arbitrary.request(scene))
-    # Only here may two jobs share a client. Elsewhere different clients save paths.
+    # Only at a `Stored` may two jobs share a client. Elsewhere different clients save paths.
     if kind is Stored:
         scene.draw.assume(lambda: request not in known)
     else:
         scene.draw.assume(lambda: all(request.client != each.client for each in known))
     return [job, other]
+
+
+def _other_fencing_job(scene: Scene, job: Job) -> Job:
+    """Return the second job for a `Fenced`, which names a segment and no request.
+
+    This job is fencing a segment too. If the case varies shared closings, that is the same segment
+    as the first job's. Otherwise it is in another range than the event's segment.
+    """
+    is_shared = Varies.SHARED_CLOSINGS in scene.case.varies
+    if is_shared:
+        # Two heads with one id are the same, so to save paths both closings get the event's head.
+        # `arbitrary.closing` will find it under these names, and not choose one of its own.
+        head = listings.head(scene)
+        scene.draw.made |= {"job.closing head": head, "other closing head": head}
+    closing = arbitrary.closing(scene, "other closing")
+    other_range, event_range = closing.segment.id.range_id, listings.segment_id(scene).range_id
+    other = _any_job(scene, "other job", Fenced, closing=closing)
+    client, other_client = job.request.client, other.request.client
+    scene.draw.assume(lambda: client < other_client)  # ordering the clients makes them differ
+    if not is_shared:
+        scene.draw.assume(lambda: other_range != event_range)
+    return other
 
 
 def _wider_jobs(scene: Scene, job: Job, kind: type) -> list[Job]:
@@ -188,7 +214,9 @@ def take_step(scene: Scene, kind: type) -> None:
     before = build(scene, Frontend, "frontend", jobs=by_id, parts=partial(_finished_parts, scene))
     narrowed = surveys.fields_of_an_audit(scene, "message") if kind is Audited else {}
     event = arbitrary.event(scene, kind, FRONTEND, **narrowed)
+    # The guarantee of a page needs the ranges that its cursor may point into.
     scene.sources = lambda: _sources(jobs[0])
+    # `Start` follows a crash, which leaves only the durable fields of the state.
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
     def asked(request: RequestId) -> object:
@@ -200,8 +228,10 @@ def take_step(scene: Scene, kind: type) -> None:
     if not is_kept(before, after, "views"):
         scene.require(a_view_is_kept_under_its_name, after.views)
     for request, job in after.jobs.items():
-        # A part is a changed copy of another job, whose other fields stay unread.
-        new = changed_fields(next((it for it in jobs if is_copy_of(it, job)), None), job)
+        # Find the job from which this one was derived by `replace`. Its id is no help, because a
+        # new part is a changed copy of a job with another id. Without one, all fields are new.
+        original = next((it for it in jobs if is_copy_of(it, job)), None)
+        new = changed_fields(original, job)
         if new.keys() & {"request", "operation"} or request != job.request:
             scene.require(a_job_keeps_its_request, scene.history, request, job, asked(request))
         _require_job(scene, job, new)

@@ -5,7 +5,14 @@ fifth segment would pass without ever running. So the proof also requires branch
 roles, no untested large constants, and no edit of a function that it replaces by a substitute.
 
 A *result* is the JSON of one obligation, from `proof.prove_obligation`. A *doubt* is a pair of a
-subject and an explanation, both for the report.
+subject and an explanation, both for the report. These fields of a result are read here:
+
+- `step` is the obligation's name, and `unknown` says why it is undecided, if it is.
+- `called` and `taken` name the functions and the branches of the roles that its paths have run.
+- `EXERCISED` names the branches of edited functions that its paths have passed.
+- `constants` are the numbers with which its paths have compared an unknown.
+
+`UNTAKEN` lists the branches that no path needs to take.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -56,7 +63,8 @@ def doubts(
 ) -> Iterator[tuple[str, str]]:
     """Yield what the results leave untried, and why.
 
-    `proved_before` are unedited functions that obligations without a result have called.
+    `proved_before` names unedited functions that the recorded proof has covered, in obligations
+    that were not repeated now. Their constants and branches are not reported.
     """
 
     def all_in(field: str) -> set[Any]:
@@ -70,7 +78,8 @@ def doubts(
         return  # an obligation that stopped early leaves branches untaken anyway
     for result in results:
         # The lemmas for other numbers of replicas cover only the functions that they name.
-        if (counter := COUNTED_BY.get(result["step"])) and counter not in result["called"]:
+        counter = COUNTED_BY.get(result["step"])  # the function by which it counts a majority
+        if counter and counter not in result["called"]:
             why = f"{result['step']} no longer calls {counter}: see checker/prove/target/quorums.py"
             yield "other numbers of replicas", why
     known = {*all_in("taken"), *UNTAKEN, *proved_before}

@@ -14,6 +14,11 @@ Skolem constant). What is proved of that request holds for every request, withou
 
 Records have no contents here. A record is identified by its origin, which is an offset of a segment
 or an index into a request's batch (see `records`).
+
+Each history variable is read by its name, as in `history.value("seal_end", *key)`. Formulas are
+built with `all_of`, `any_of` and `equal`, and `ascending(a, b, c)` means a <= b <= c. Unlike
+Python's own operators, these do not make the symbolic execution branch. A `Piece(source, first,
+length)` stands for consecutive records of a segment or of a request's batch.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -85,7 +90,8 @@ _VALUES: dict[Key, Any] = {}
 
 def any_value(name: str, *key: Any) -> Any:  # noqa: ANN401 - an integer or a formula
     """Return the term `name(*key)`. It is Boolean if `name` begins with `is_`, else an integer."""
-    # An unknown cannot be hashed, so the cache uses the linear expression that it consists of.
+    # An unknown (a `Number`) cannot be hashed, so the cache uses the linear expression that it
+    # consists of: its terms (`parts`) and its constant (`rest`).
     cache_key = (
         name,
         *[
@@ -110,7 +116,10 @@ def limits_key(limits: RetentionPolicy) -> Key:
 
 
 def range_key(range_id: RangeId) -> int:
-    """Return the key of a range: its number in the topic `NAME`, and negative in the other."""
+    """Return the key of a range: its number in the topic `NAME`, and negative in the other.
+
+    The proof has only two topics, so one integer can identify a range of either.
+    """
     return range_id.seq if range_id.topic == NAME else -1 - range_id.seq
 
 
@@ -144,6 +153,7 @@ class AnyHistory(History):
     parts: Sequence[RequestId] = ()
     """The parts of batches that the current obligation has named so far."""
     base: Callable[..., Any] = any_value
+    """Returns the value of a variable before the changes, given its name and its key."""
     changes: tuple[Change, ...] = ()
     write: Write | None = None
 
@@ -164,8 +174,14 @@ class AnyHistory(History):
         """Whether a value is an unchanged input of the step, so that its invariant is known.
 
         The invariant was assumed before the step, and the lemmas show that each change keeps it.
+        Values are immutable, so an input is unchanged if it is still the same object. The invariant
+        of a log holds only for its own range, and that of a part only for its own batch, so the
+        `owner` has to be the same too.
         """
-        return id(value) in self.given and self.given[id(value)][1] == owner
+        if id(value) not in self.given:
+            return False
+        _, assumed_owner = self.given[id(value)]
+        return assumed_owner == owner
 
     def range(self, range_id: RangeId) -> RangeHistory:
         """Return how many segments of a range are opened, expired, and requested for removal."""
@@ -235,13 +251,14 @@ class AnyHistory(History):
 
     def is_coordinator(self, node: Address) -> Formula:
         """Whether an address is that of a coordinator."""
+        # These two are the concrete names of the proof's own nodes. Any other may have either role.
         if node is COORDINATOR or node is FRONTEND:
             return node is COORDINATOR
         is_one: Formula = any_value("is_coordinator", code_of(node))
         return is_one
 
     def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:  # noqa: ARG002 - an obligation has one consume
-        """Return the range that a cursor of a consume points into."""
+        """Return the range that a cursor of a consume points into, or None if there is none."""
         sources = self.sources()
         return sources[cursor.source] if 0 <= cursor.source < len(sources) else None
 
@@ -265,7 +282,7 @@ class AnySegment(SegmentHistory):
 
     @cached_property
     def range(self) -> RangeHistory:  # type: ignore[override] # computed when it is needed
-        """How far the segments of its range have come."""
+        """How many segments of its range are opened, expired, and requested for removal."""
         return self.history.range(self.id.range_id)
 
     @cached_property
@@ -319,7 +336,8 @@ class AnySegment(SegmentHistory):
 
         The result applies to `request` only if that is the watched one, which the caller checks.
         """
-        return self.watched[:2]
+        is_placed, first, _end = self.watched
+        return is_placed, first
 
     def contains(self, span: Span) -> Formula:
         """Whether each record of a span, and its request, is what the primary wrote there."""
@@ -335,11 +353,13 @@ class AnySegment(SegmentHistory):
                 claims.append(any_of(equal(piece.length, 0), self._has_at(piece, offset)))
                 offset += piece.length
             ends.append(offset)
-        return all_of(*dict.fromkeys(claims), equal(*ends))
+        distinct_claims = dict.fromkeys(claims)  # the two sequences mostly have the same pieces
+        return all_of(*distinct_claims, equal(*ends))
 
     def contains_record(self, record: Record) -> Formula:
         """Whether a record was read at the offset that it names, and is otherwise unchanged."""
-        # A store serves a record by filling in its offset. Any other change falsifies it.
+        # A record from a copy is a `Lazy`, whose `lazy_changes` are the fields that the step has
+        # replaced. A store serves a record by filling in its offset. Any other change falsifies it.
         read: Any = record
         if type(read) is not Lazy or read.lazy_changes.keys() != {"offset"}:
             return False
@@ -358,15 +378,17 @@ class AnySegment(SegmentHistory):
         write = self.history.write
         if write is None:
             return False
-        is_it = _is_same_request(piece.source, write.request)
+        is_that_batch = _is_same_request(piece.source, write.request)
         is_here = all_equal(key_of(write.segment_id), self.key)
-        return all_of(is_it, is_here, equal(write.offset + piece.first, offset), is_written)
+        is_at_offset = equal(write.offset + piece.first, offset)
+        return all_of(is_that_batch, is_here, is_at_offset, is_written)
 
 
 def _origin_of(record: Any) -> Origin | None:  # noqa: ANN401 - whatever a role takes for a record
     """Return where a record comes from, or None if a role has made or changed it."""
-    is_read = type(record) is Lazy and not record.lazy_changes
-    return record.value if is_read and isinstance(record.value, Origin) else None
+    # The proof's input records are `Lazy`, and `lazy_changes` has the fields that a role replaced.
+    is_unchanged_input = type(record) is Lazy and not record.lazy_changes
+    return record.value if is_unchanged_input and isinstance(record.value, Origin) else None
 
 
 def int_of(value: Any) -> int:  # noqa: ANN401 - see `AnyHistory.value`

@@ -15,7 +15,9 @@ Each function returns a formula over history variables (see `model/network/invar
 - A segment is *covered* once its removal has been requested.
 - A copy is *sound* (intact) if it is open or fenced, and *whole* if it reaches the sealed end. Its
   `confirmed` is where it ended when it was last open, and its `move` is the number of the replica
-  move for which it was healed, or 0.
+  move for which it was healed, or 0. Its `status` is an integer: `OPEN`, `FENCED`, `DAMAGED` or
+  `REMOVED`, in this order. `holds_unless_damaged(end)` says that it reaches `end` or is damaged.
+- `segment.is_end(offset)` says that the offset is the segment's start or the end of a batch.
 
 `ascending(a, b, c)` means a <= b <= c, so `ascending(a + 1, b)` means a < b. `implies(p, q, r)`
 means that p implies both q and r.
@@ -38,7 +40,7 @@ from malachi_model.checker.model.network.invariants.history import (
     same_disk,
     same_disks,
 )
-from malachi_model.checker.prove.target.history import AnySegment
+from malachi_model.checker.prove.target.history import AnySegment, range_key
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
@@ -190,7 +192,8 @@ def the_primary_has_all_that_it_wrote(segment: AnySegment, disk: Disk) -> Formul
     is_healed = all_of(
         segment.is_sealed, negation(copy.is_open), ascending(segment.seal_end, copy.end)
     )
-    is_sound_primary = all_of(same_disk(disk, segment.first[0]), copy.is_sound)
+    primary = segment.first[0]
+    is_sound_primary = all_of(same_disk(disk, primary), copy.is_sound)
     return implies(is_sound_primary, any_of(equal(copy.end, segment.written), is_healed))
 
 
@@ -231,7 +234,8 @@ def segments_share_no_offset(one: AnySegment, other: AnySegment) -> Formula:
 
 def _precedes(one: AnySegment, other: AnySegment) -> Formula:
     """Whether both segments were opened in the same range, and `one` has the lower number."""
-    is_earlier = all_of(equal(one.key[0], other.key[0]), ascending(one.id.seq + 1, other.id.seq))
+    is_same_range = equal(range_key(one.id.range_id), range_key(other.id.range_id))
+    is_earlier = all_of(is_same_range, ascending(one.id.seq + 1, other.id.seq))
     return all_of(is_earlier, one.is_opened, other.is_opened)
 
 

@@ -49,7 +49,10 @@ _JUDGED: tuple[Callable[..., Any], ...] = (
     answer_invariants.a_page_has_what_its_cursor_passes,
 )
 ON_RECORDS = {each.__name__: each for each in _JUDGED}
-"""The invariants of runs that say where records are, and that they stay. No other refutes."""
+"""The invariants that say where records are, and that they stay, by name.
+
+Only a violation of one of these refutes the theorem, so the runs ignore all others.
+"""
 WIDEST = 64
 """A constant up to this one may also be a number of bits."""
 MOST_MESSAGES = 10_000
@@ -70,20 +73,26 @@ class Run:
         self.roles, self.deadline = roles, deadline
         self.steps = 0
         self.latest = deque[Played](maxlen=SHOWN_STEPS)
+        """The last few steps, for the report."""
         self.breach: Breach | None = None
-        self._numbers = count(1)
+        """The violation of an invariant that has ended the run, if there was one."""
+        self._request_numbers = count(1)
         self.form_cluster()
 
     def form_cluster(self, replicas: int = 3, first: int = 0) -> None:
-        """Begin with so many replicas, and with this first offset and segment number."""
+        """Begin anew with so many replicas. The topic's offsets and segments count from `first`."""
         disks = tuple(Disk(Broker(f"b{n + 1}"), 0) for n in range(replicas))
         topic = OldTopic(NAME, next_offset=first, next_segment=first)
         self.network = Network(Layout(Settings(disks, replicas), topics=(topic,)), self.roles)
         self.judge = Judge(self.network)
 
     def ask(self, operation: Operation, number: int | None = None) -> None:
-        """Make a request, and let all messages arrive."""
-        request = RequestId("p1", next(self._numbers) if number is None else number)
+        """Let client p1 send a request to frontend f1, and deliver messages until none is left.
+
+        `number` is the request's number, by default the next one. Raises _EndError if the messages
+        never stop.
+        """
+        request = RequestId("p1", next(self._request_numbers) if number is None else number)
         self._do(Ask(request, "f1", operation))
         for _ in range(MOST_MESSAGES):
             if not self.network.in_flight:
@@ -97,7 +106,10 @@ class Run:
         self.ask(Produce(NAME, records or (Record(b"k", b"%d" % self.steps),)), number)
 
     def read_and_roll(self, most: int) -> None:
-        """Read from the head, seal it, read again, and write to the next segment."""
+        """Read from the active segment, seal it, read again, and write to the next segment.
+
+        Each read asks for up to `most` records.
+        """
         self.ask(Consume(ROOT, START, most))
         self.ask(Roll(ROOT))
         self.ask(Consume(ROOT, START, most))
@@ -161,6 +173,7 @@ class Dimension(NamedTuple):
     """Something that a run makes large."""
 
     words: str
+    """What a report calls it, with a gap for the size."""
     play: Callable[[Run, int], None]
     most: int | None = None
     """The largest size that a run can afford."""
@@ -183,10 +196,11 @@ DIMENSIONS = (
 def planned_runs() -> Iterator[tuple[Dimension, int]]:
     """Yield each dimension with each size that it is tried at."""
     constants = {abs(number) for _, number in large_constants()}
+    # The possible limits: the proof's own bound, each constant, and 2 to the power of a small one.
     limits = {FEW, *constants, *(1 << each for each in constants if each <= WIDEST)}
     for dimension in DIMENSIONS:
         for limit in sorted(limits):
-            # One more would not do: `(*old[-limit:], new)` keeps that many.
+            # Exceed the limit by 2, because `(*old[-limit:], new)` still keeps `limit + 1` entries.
             size = dimension.factor * limit + 2
             if dimension.most is None or size <= dimension.most:
                 yield dimension, size
@@ -194,7 +208,9 @@ def planned_runs() -> Iterator[tuple[Dimension, int]]:
 
 def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, Any]:
     """Try the runs up to the first violation. Return a result as JSON: refuted, or unknown."""
-    started, result = time.process_time(), crashed_result(LARGE_RUNS, "no run breaks the theorem")
+    started = time.process_time()
+    # `crashed_result` makes a result with the verdict `unknown`. It stays unless a run refutes.
+    result = crashed_result(LARGE_RUNS, "no run breaks the theorem")
     for dimension, size in planned_runs():
         run = Run(roles, started + timeout)
         # A role that raises has crashed, which the theorem allows. The proof stays undecided.
@@ -214,8 +230,10 @@ def refuted_by_a_run(
 ) -> dict[str, object]:
     """Return, as JSON, the result that a run breaks one of the invariants `ON_RECORDS`.
 
-    `lines` show the run, or its end.
+    The result has the form of an obligation's result, with `name` as the obligation's name. `what`
+    describes the run in a few words, and `lines` show its steps, or the last of them.
     """
+    # An invariant's docstring begins like "[TGT-8, TGT-9] A sentence". Take the first rule's id.
     stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[breach.invariant].__doc__ or "")
     assert stated is not None, "an invariant's docstring begins with its clauses"
     clause, sentence = stated.groups()
@@ -236,4 +254,5 @@ def refuted_by_a_run(
             "values": {},
         },
     }
-    return {**crashed_result(name), "unknown": None, "laws": [law]}
+    empty_result = crashed_result(name)
+    return {**empty_result, "unknown": None, "laws": [law]}

@@ -13,6 +13,10 @@ proved, and for each obligation the functions that it called. There are three ca
 
 They are all repeated too if the prover or the types in `spec` have changed. A seal over the whole
 record makes git report a conflict between two records, and makes a mix of them count as no record.
+
+A *sample* explores some execution paths of an obligation with wider bounds than the proof has. A
+*bounded use* is code, such as a loop, that might treat large inputs unlike the proof's small ones.
+A maintainer has to accept each function with such a use, and the record keeps its hash.
 """
 
 import ast
@@ -24,6 +28,7 @@ from math import ceil, sqrt
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from malachi_model.checker.prove.target.obligations import steps_of_roles
 from malachi_model.checker.prove.target.sampling import Sample
 from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import INSTALLED
@@ -77,6 +82,7 @@ NEW_PATHS, FEW_PATHS = 500, 150
 
 def _used_definitions(sources: Mapping[str, bytes]) -> dict[str, Definition]:
     """Return each definition that the roles may use, by a name such as `target.store.step`."""
+    # All of `target/` counts. Of the other modules, only what the target uses counts.
     used = used_by_modules(sources, f"{PACKAGE}.target.")
     found = {}
     for file, source in sources.items():
@@ -94,6 +100,8 @@ def _used_definitions(sources: Mapping[str, bytes]) -> dict[str, Definition]:
 
 def _hash_of_rules(rules: Mapping[str, Definition]) -> str:
     """Return one hash of all definitions, which does not depend on their order."""
+    # A statement such as `LIMIT += 1` is named by its printed text, which may differ between
+    # releases of Python. So only its `form`, a canonical text of its code, goes into the hash.
     lines = (f"{name if is_plain_name(name) else ''} {each.form}" for name, each in rules.items())
     return hash_of_text("\n".join(sorted(lines)))
 
@@ -113,6 +121,7 @@ class _Record(NamedTuple):
     calls: dict[str, str]
     """The functions that each obligation has called, the cheapest obligation first."""
     paths: dict[str, int]
+    """How many execution paths each obligation had."""
     uniform: dict[str, str]
     """The hashes of the accepted parts of each function that depends on the bounds."""
 
@@ -140,6 +149,7 @@ class LastProof:
     def __init__(self) -> None:
         self.snapshot = Snapshot(["reference/**/*.py", *_FILES[TYPES], *_FILES[PROVER]])
         self._rules = _used_definitions(self.snapshot.rules)
+        # `_source` has today's hash of each of the three parts: `RULES`, `TYPES` and `PROVER`.
         self._source = {part: _hash_of_files(patterns) for part, patterns in _FILES.items()}
         self._source[RULES] = _hash_of_rules(self._rules)
         record = _read_record()
@@ -150,6 +160,7 @@ class LastProof:
         self.edited = {it for it in self._source if self._source[it] != record.source.get(it)}
         """The edited definitions, and each part of the source that has changed in unknown ways."""
         self._touches_all = bool(self.edited - {RULES})
+        """Whether all obligations have to be repeated, as after a change of the prover or types."""
         if RULES in self.edited:
             self._find_edit_of_rules(record.source.get(RULES))
 
@@ -159,7 +170,8 @@ class LastProof:
         If a recorded version of the rules has that hash, the differences from it go into `edited`.
         Otherwise the proved code is unknown, and all obligations have to be repeated.
         """
-        new, suspects = self._rules, set[str]()
+        new = self._rules
+        suspects: set[str] = set()  # the differences from the newest recorded version that has any
         for read_sources in (recorded_sources, sources_before_last_edit):
             old = _used_definitions(read_sources())
             names = {change.name for change in changed_definitions(old, new)}
@@ -177,17 +189,21 @@ class LastProof:
         self.edited |= suspects | {name for name, _ in self._unaccepted_uses()}
 
     def record(self, results: Sequence[Mapping[str, Any]]) -> None:
-        """Record a whole proof that holds. Raises CommandError if the file cannot be written."""
+        """Record a whole proof that holds. Raises CommandError if the file cannot be written.
+
+        Each result is that of one obligation, whose name is in the field `step`.
+        """
         cheapest_first = sorted(results, key=lambda result: result["paths"])
-        uses = {
-            name: " ".join(hash_of_tree(part) for part, _, _ in bounded_parts(definition.node))
+        # Recording accepts today's bounded uses.
+        accepted = {
+            name: " ".join(hash_of_tree(part.code) for part in bounded_parts(definition.node))
             for name, definition in self._rules.items()
         }
         record = _Record(
             source=self._source,
             calls={result["step"]: " ".join(result["called"]) for result in cheapest_first},
             paths={result["step"]: result["paths"] for result in cheapest_first},
-            uniform={name: hashes for name, hashes in uses.items() if hashes},
+            uniform={name: hashes for name, hashes in accepted.items() if hashes},
         )
         content = {"seal": record.seal, **record._asdict()}
         try:
@@ -209,29 +225,44 @@ class LastProof:
     def samples(self, obligations: Collection[str]) -> list[str]:
         """Share the budget of sampled paths among the obligations that an edit affects.
 
-        Returns the names under which workers are asked for the samples, the largest weight first.
-        There are none without a record, or if only the prover has changed.
+        Returns one task for a worker process per obligation, the largest weight first. A task is a
+        text such as "a store gets Read (wider bounds, 300 draws)". There are none without a record,
+        or if only the prover has changed.
         """
         if not self.calls or self.edited <= {PROVER}:
             return []
         # Only the steps of roles are sampled, and not the lemmas.
-        steps = [name for name in obligations if " gets " in name]
-        paths = {
-            it: max(FEW_PATHS, self._paths.get(it, NEW_PATHS))
-            for it in self.running(steps) or self.touched(steps)
-        }
-        # An edited function that few obligations call counts for more than one that all call.
-        calls = {name: self.calls.get(name, set()) & self.edited for name in paths}
-        callers = Counter(function for called in calls.values() for function in called)
-        weights = {
-            name: sqrt(count) * (sum(1 / callers[it] for it in calls[name]) or 1)
-            for name, count in paths.items()
-        }
-        share = SAMPLED_PATHS / (sum(weights.values()) or 1)
+        of_roles = steps_of_roles()
+        steps = [name for name in obligations if name in of_roles]
+        # Prefer the steps that run edited code. If none does, as after an edit of a class, take all
+        # that have to be repeated.
+        affected = self.running(steps) or self.touched(steps)
+        paths = {name: max(FEW_PATHS, self._paths.get(name, NEW_PATHS)) for name in affected}
+        weights = self._weights(paths)
+        if not weights:
+            return []
+        paths_per_weight = SAMPLED_PATHS / sum(weights.values())
         return [
-            Sample(name, min(ceil(share * weights[name]), MOST_TIMES * paths[name])).name
+            Sample(name, min(ceil(paths_per_weight * weights[name]), MOST_TIMES * paths[name])).name
             for name in sorted(paths, key=lambda name: -weights[name])
         ]
+
+    def _weights(self, paths: Mapping[str, int]) -> dict[str, float]:
+        """Return each obligation's weight in the budget, given the number of paths in its proof.
+
+        The weight is a heuristic with two factors. One grows with the obligation's size, but only
+        as its square root, so an obligation with 100 times the paths gets 10 times the share. The
+        other is its relevance: each edited function has one point, which its callers divide. So a
+        function that few obligations call counts for more than one that all call.
+        """
+        edited_calls = {name: self.calls.get(name, set()) & self.edited for name in paths}
+        callers = Counter(function for called in edited_calls.values() for function in called)
+        weights = {}
+        for name, called in edited_calls.items():
+            # An obligation that is not known to call an edited function still needs a share.
+            relevance = sum(1 / callers[function] for function in called) if called else 1
+            weights[name] = sqrt(paths[name]) * relevance
+        return weights
 
     def new_bounded_uses(self) -> Iterator[str]:
         """Describe each edited function that depends on the bounds, or did before the edit."""
@@ -245,16 +276,14 @@ class LastProof:
         """
         for name, definition in self._rules.items():
             accepted = self._uniform.get(name, ())
-            uses = bounded_parts(definition.node)
-            parts = {hash_of_tree(part): (line, why) for part, line, why in uses}
-            if new := [use for its_hash, use in parts.items() if its_hash not in accepted]:
-                line, reason = new[0]
-                yield name, f"is new or edited, and has {reason} in line {line}"
+            parts = {hash_of_tree(part.code): part for part in bounded_parts(definition.node)}
+            if new := [part for its_hash, part in parts.items() if its_hash not in accepted]:
+                yield name, f"is new or edited, and has {new[0].reason} in line {new[0].line}"
             elif not parts.keys() >= {*accepted}:
                 yield name, "has lost a loop, or a use of a collection or a narrowed input"
 
     def called_outside(self, touched: Collection[str]) -> set[str]:
-        """Return the functions that the other obligations have called."""
+        """Return the functions that the recorded obligations outside `touched` have called."""
         return {call for name in self.calls if name not in touched for call in self.calls[name]}
 
 
@@ -267,8 +296,10 @@ def _shows_in_calls(name: str, node: ast.AST, *, is_new: bool) -> bool:
     word = name.rpartition(".")[2]
     if not is_plain_name(name):
         return False
-    if not name.startswith("target.") or word.startswith("__") or hasattr(builtins, word):
-        return False  # a cache hides some calls outside the roles, and Python makes others
+    if not name.startswith("target."):
+        return False  # outside the roles, some functions cache their results, which hides calls
+    if word.startswith("__") or hasattr(builtins, word):
+        return False  # a new `__eq__` or `min` affects unedited code, but is in no recorded call
     if isinstance(node, ast.FunctionDef):
         return all(ast.unparse(each) == "property" for each in node.decorator_list)
     return is_new and isinstance(node, ast.Assign | ast.ImportFrom)

@@ -8,6 +8,9 @@ The checks after the step must not read the other fields either. So `lazy_replac
 apart from the original fields, and `is_kept` and `changed_fields` look only at the changes.
 
 The module also has `AnySet`, a set whose members are chosen lazily, and `Few`, the result of `len`.
+
+The proof runs on symbolic integers, so a comparison with `==` or `<` *branches*: it is explored
+once with each result. `equal` and `all_of` build a formula instead, which does not branch.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -38,10 +41,14 @@ class Lazy:
         changes: Mapping[str, object] | None = None,
     ) -> None:
         self.lazy_kind = kind
+        """The dataclass. The prefix `lazy_` keeps these attributes apart from its fields."""
         self.lazy_makers = makers
+        """For each field that is chosen late, the function that chooses it."""
         self.lazy_drawn = drawn
         """The fields that are made. All changed copies of the value share them."""
         self.lazy_changes = changes or {}
+        """The fields that `lazy_replace` has replaced, with their new values."""
+        # Known fields become plain attributes, so only the others reach `__getattr__`.
         vars(self).update(drawn, **self.lazy_changes)
 
     __class__ = property(lambda self: self.lazy_kind)  # what isinstance and match answer by
@@ -61,7 +68,9 @@ class Lazy:
 
     def __eq__(self, other: object) -> bool:
         """Compare all fields in one formula, and branch once on its result."""
-        return integer_if(_sameness(self, other), 1, 0) == 1  # two paths, not one for each field
+        # Only a comparison of integers can branch, so turn the formula into an integer first. That
+        # gives two paths in all, and not one for each field.
+        return integer_if(_sameness(self, other), 1, 0) == 1
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
@@ -82,7 +91,8 @@ def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one c
     if type(one) is type(other):
         if type(one) is RequestId:
             return all_of(*map(_sameness, one, other))
-        if isinstance(one, str) and hasattr(one, "code"):  # see `names.AnyString`
+        # A symbolic string (`names.AnyString`) is an unknown integer, its `code`.
+        if isinstance(one, str) and hasattr(one, "code"):
             return equal(one.code, other.code)
         if is_symbolic(one):
             return equal(one, other)
@@ -105,12 +115,13 @@ def is_lazy(value: object) -> bool:
 
 
 def settled(value: Value) -> Value:
-    """Return a real instance with all fields of a value that may be lazy."""
+    """Return a real instance of a dataclass that may be lazy. This chooses all of its fields."""
     return value.__class__(**changed_fields(None, value))
 
 
 def is_copy_of(before: object, after: object) -> bool:
     """Whether both values are the same lazy value, apart from changes by `lazy_replace`."""
+    # `lazy_replace` hands the very same dict `lazy_drawn` on to the copy.
     return type(before) is Lazy and type(after) is Lazy and after.lazy_drawn is before.lazy_drawn
 
 
@@ -128,7 +139,11 @@ def either_answer(question: str) -> bool:
 
 
 def changed_fields(before: object, after: Any) -> dict[str, Any]:  # noqa: ANN401 - any dataclass
-    """Return the fields in which `after` may differ from `before`, without reading the others."""
+    """Return the fields in which `after` may differ from `before`, without reading the others.
+
+    That works only if `after` is a changed copy of the lazy value `before`. Otherwise, for example
+    if `before` is None, all fields are read and returned.
+    """
     if is_copy_of(before, after):
         return dict(after.lazy_changes)
     return {each.name: getattr(after, each.name) for each in fields(after.__class__)}
@@ -140,7 +155,11 @@ class AnySet(AbstractSet[object]):
     def __init__(
         self, name: str, brokers: tuple[object, ...], others: tuple[AbstractSet[object], ...] = ()
     ) -> None:
-        self.name, self.brokers, self.others = name, brokers, others
+        self.name = name
+        """It prefixes the names of the choices, so sets of one name make the same choices."""
+        self.brokers = brokers
+        self.others = others
+        """The sets that were added with `|`."""
 
     def __contains__(self, broker: object) -> bool:
         """Choose whether a broker is a member, unless a union (`others`) has added it."""
@@ -192,6 +211,7 @@ class Few(int):
 
     def _is_past(self, other: object) -> bool:
         """Choose whether the real collection is longer than `other`, a limit beyond the bounds."""
+        # An unknown or a `_Reachable` is not exactly of the type `int`, and is compared as usual.
         if type(other) is not int or other <= max(FEW, int(self)):
             return False
         return either_answer(f"a collection has more than {other} entries")

@@ -13,6 +13,13 @@ why the obligation of a step need not look at other nodes or at the network.
 
 `scene.before` is the history before the change, and `scene.history` is the one after it. The same
 name gives the same unknown throughout a path.
+
+The `scene` is one execution path of the symbolic execution. `scene.integer` returns an unknown, and
+`scene.pick` returns different options on different paths. `scene.assume` adds a premise, and
+`scene.require` adds a claim for the solver. `ascending(a, b, c)` means a <= b <= c.
+
+Where a lemma needs a segment of a message or a node, it takes one called `SUBJECT` in the range
+`ROOT`. The changed segment may be in that range or in any other.
 """
 
 from collections.abc import Callable, Mapping
@@ -36,7 +43,7 @@ from malachi_model.checker.prove.target import (
     vnode_steps,
 )
 from malachi_model.checker.prove.target.changes import Changed
-from malachi_model.checker.prove.target.history import AnySegment, key_of
+from malachi_model.checker.prove.target.history import AnySegment, key_of, range_key
 from malachi_model.checker.prove.target.lazy import lazy_replace
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.names import OWNER, ROOT, SUCCESSOR
@@ -58,7 +65,7 @@ from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import Message, Parts, Response, Send, Status
 from malachi_model.reference.target.values import Disk, Log, Settings
 from malachi_model.reference.target.vnode import Vnode, first_state
-from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placement
+from malachi_model.spec.vocabulary import Broker, Cursor, Offset, Page, Placement, SegmentId
 
 
 def _any_segment(scene: Scene, name: str) -> AnySegment:
@@ -92,7 +99,7 @@ def _change_copy(scene: Scene, segment: AnySegment) -> Changed:
     """Give any disk's copy any status, end and move. Allowing damage covers the most changes."""
     status, end, move = (scene.integer(f"changed.{each}") for each in ("status", "end", "move"))
     scene.assume(ascending(OPEN, status, REMOVED))
-    new = CopyHistory(status, end, 0, move)
+    new = CopyHistory(status, end, confirmed=0, move=move)  # `change_copy` ignores `confirmed`
     return changes.change_copy(segment, _any_disk(scene, "store"), new, is_damage=True)
 
 
@@ -137,11 +144,14 @@ def keep_everything(name: str, scene: Scene) -> None:
     The change's preconditions are assumed. Each execution path then picks one thing to keep: the
     invariant, a part of a node's state, or the guarantee of one kind of message.
     """
-    scene.case = Case("one segment", Varies.GAPS | RETENTION, 1, 1)
+    # The inputs are small, but views may omit segments, and topics may have retention limits.
+    scene.case = Case("one segment", Varies.GAPS | RETENTION, segments=1, elements=1)
     segment = _any_segment(scene, "changed")
     changed = CHANGES[name](scene, segment)
     scene.assume(*(each.formula for each in changed.conditions))
-    scene.history = replace(changed.history, given={})  # that inputs stay true is to be shown
+    # A step may take the invariant of an unchanged input (`given`) for granted. This lemma is what
+    # justifies that, so it must not use the same short cut.
+    scene.history = replace(changed.history, given={})
     scene.assume(*scene.invariant_of(segment.id))
     kinds = list(GUARANTEES)
     kept = scene.pick("it keeps", "the invariant", "a copy", "a pending answer", "a log", *kinds)
@@ -151,8 +161,9 @@ def keep_everything(name: str, scene: Scene) -> None:
         _require_invariant(scene)
     elif kept == "a log":
         # The vnode that makes a change shows in its own step that it lists the result.
-        scene.assume(name not in BY_A_VNODE or negation(equal(segment.key[0], ROOT.seq)))
-        log = current_log(scene, "log", ROOT, 1)
+        is_in_other_range = negation(equal(range_key(segment.id.range_id), ROOT.seq))
+        scene.assume(name not in BY_A_VNODE or is_in_other_range)
+        log = current_log(scene, "log", ROOT, most=1)
         scene.require(a_vnode_lists_the_history, scene.history, ROOT, log)
     elif kept == "a pending answer":
         segment_id = listings.segment_id(scene, range_id=ROOT)
@@ -171,7 +182,7 @@ def _keep_copy(scene: Scene, changed: AnySegment, *, is_by_store: bool) -> None:
     if is_by_store:
         is_own = same_disk(disk, _any_disk(scene, "store"))
         scene.assume(negation(all_of(is_own, all_equal(changed.key, key_of(segment_id)))))
-    copy = store_steps.any_copy(scene, SUBJECT, disk, None, *Status)
+    copy = store_steps.any_copy(scene, SUBJECT, disk, None, *Status)  # no copy, or any status
     before, after = scene.before.segment(segment_id), scene.history.segment(segment_id)
     scene.require(store_steps.a_disk_has_the_written_records, after, disk, copy)
     if copy is not None and copy.status is Status.OPEN and scene.may("the store leads"):
@@ -184,21 +195,30 @@ def _keep_guarantee(scene: Scene, kind: type) -> None:
     to: Any = scene.integer("addressee")
     segment_id = listings.segment_id(scene, range_id=ROOT)
     message: Message
-    # Only three results say anything about records: offsets, a page, and the parts of a batch.
     if kind is Response:
-        first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
-        _, record = scene.one_of(Piece(segment_id, first, 1))
-        page = Page((cast("Any", lazy_replace(record, offset=last)),), Cursor(0, last))
-        parts = Parts((any_finished_part(scene, "part", arbitrary.request(scene)),))
-        result: Any = scene.pick("the result", Placement(ROOT, first, last), page, parts)
-        message, scene.sources = Response(arbitrary.request(scene), result), lambda: (ROOT,)
+        message = _any_response_about_records(scene, segment_id)
+        scene.sources = lambda: (ROOT,)  # the ranges that the cursor of a page may point into
     else:
         message = arbitrary.message(scene, kind)
     for field, hint in field_types(kind).items():
         if hint is Disk:
-            scene.consider(getattr(message, field))
+            scene.consider(getattr(message, field))  # assume the invariant of that disk's copies
     scene.assume(keeps_guarantee(scene.before, to, message))
     scene.require_guarantees(Send(to, message))
+
+
+def _any_response_about_records(scene: Scene, segment_id: SegmentId) -> Response:
+    """Return any response with offsets, a page, or the parts of a batch.
+
+    No other result says anything about records. The page has one record of the segment, which was
+    read at one arbitrary offset and is labelled with another.
+    """
+    first, last = (Offset(scene.integer(f"result.{each}")) for each in ("first", "last"))
+    _, record = scene.one_of(Piece(segment_id, first, length=1))
+    page = Page((cast("Any", lazy_replace(record, offset=last)),), Cursor(0, last))
+    parts = Parts((any_finished_part(scene, "part", arbitrary.request(scene)),))
+    result: Any = scene.pick("the result", Placement(ROOT, first, last), page, parts)
+    return Response(arbitrary.request(scene), result)
 
 
 def _require_invariant(scene: Scene) -> None:
@@ -216,6 +236,7 @@ def _require_invariant(scene: Scene) -> None:
 
 def form_the_cluster(scene: Scene) -> None:
     """Claim the invariant of the first state, in which nothing is listed or stored."""
+    # At first, each history variable is 0, or False if it is Boolean and so is named `is_...`.
     scene.history = replace(
         scene.before, base=lambda name, *_: False if name.startswith("is_") else 0
     )
@@ -225,7 +246,7 @@ def form_the_cluster(scene: Scene) -> None:
         store_steps.a_disk_has_the_written_records, segment, _any_disk(scene, "any"), None
     )
     scene.require(a_vnode_lists_the_history, scene.history, segment.id.range_id, Log())
-    name = scene.pick("the vnode", OWNER, SUCCESSOR)
+    name = scene.pick("the vnode", OWNER, SUCCESSOR)  # in the first ring, or joining later
     vnode = scene.call(first_state, settings=scene.settings, name=name)
     scene.require(a_first_vnode_lists_nothing, scene.settings, name, vnode)
     scene.require(vnode_steps.a_vnode_lists_each_disk_under_its_broker, vnode.disks)

@@ -10,6 +10,12 @@ view omits some segments, and counts them in `omitted`.
 
 Each unknown and each choice has a name, and the same name gives the same value throughout a path.
 `scene.consider` assumes the invariant of a segment, and `scene.give` marks a value as an input.
+
+The `scene` is one execution path. `scene.integer(name, least)` returns an unknown, and `scene.pick`
+and `scene.may` return different options on different paths. `scene.vary` does so only if the
+current *case* (a subset of the inputs) varies that aspect, and `scene.widen` only when paths are
+sampled with wider bounds. Otherwise both return their first option. `build` makes any value of a
+class. It calls a function that it gets for a field only when the step reads that field.
 """
 
 from collections.abc import Callable, Mapping
@@ -80,6 +86,7 @@ def _replicas(scene: Scene, name: str, choice: str) -> tuple[Disk, ...]:
     """
     usual, without_first = scene.brokers[:-1], scene.brokers[1:]
     brokers = scene.widen(choice, usual, (*usual[1:], usual[0]), without_first[::-1])
+    # In one case, the last replica may be on a broker that has joined the cluster later.
     if scene.case is WITH_MEMBERS and scene.may("the newcomer is listed"):
         brokers = (*usual[:-1], scene.newcomer)
     return tuple(disk_on(scene, name, broker) for broker in brokers)
@@ -106,6 +113,7 @@ def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_seale
     if is_lazy(found) or is_lazy(seal):  # then the formula may depend on further choices
         scene.assume(invariant())
     else:
+        # Building the formula is slow, so reuse it on all paths that have the same unknowns.
         key = (name, is_sealed, *scene.terms_of(its_id, start, *replicas))
         scene.assume(scene.remembered(key, invariant))
     return scene.give(found)
@@ -127,23 +135,28 @@ def segment(scene: Scene, name: str = SUBJECT) -> Segment:
 
 
 def past_log(scene: Scene, name: str, range_id: RangeId, most: int, omitted: int = 0) -> Log:
-    """Return any listing that a range once had. It shows up to `most` segments, and omits some."""
+    """Return any log that a range once had, with up to `most` segments.
+
+    `omitted` is how many further segments a partial view leaves out: the concrete 0, or an unknown.
+    """
     count = scene.pick(f"the segments of {name}", *range(most + 1))
     has_head = count > 0 and scene.may(f"{name} has a head")
-    seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
-    # `edge` is where the next segment starts: at the previous seal, or later if some are omitted.
-    segments, edge = [], start
+    next_seq, start = scene.integer(f"{name} first seq", 0), scene.integer(f"{name}.start")
+    segments, next_start = [], start
     for place, gap in enumerate(_gaps(scene, name, count, omitted)):
+        # A segment starts at the previous seal, or later if segments may be omitted before it.
         if is_symbolic(gap):
-            edge += scene.integer(f"{name}.{place} offsets left out", 0)
-        its_id = SegmentId(range_id, Sequence(seq + gap))
+            next_start += scene.integer(f"{name}.{place} offsets left out", 0)
+        its_id = SegmentId(range_id, Sequence(next_seq + gap))
         scene.consider(its_id)
         is_sealed = place < count - 1 or not has_head
-        listed = _segment_at(scene, f"{name}.{place}", its_id, edge, is_sealed)
+        listed = _segment_at(scene, f"{name}.{place}", its_id, next_start, is_sealed)
         segments.append(listed)
-        seq, edge = its_id.seq + 1, edge if listed.seal is None else listed.seal.end
+        next_seq = its_id.seq + 1
+        if listed.seal is not None:
+            next_start = listed.seal.end
     log = build(
-        scene, Log, name, start=start, segments=tuple(segments), next_seq=seq, omitted=omitted
+        scene, Log, name, start=start, segments=tuple(segments), next_seq=next_seq, omitted=omitted
     )
     scene.assume(was_log(scene.before, range_id, log))
     return log
@@ -212,9 +225,10 @@ def topic(
     """Return any topic. Its shape, and each of its logs, is chosen when a step reads it.
 
     `name` prefixes the names of the unknowns, and `called` is the topic's own name. If `whole_log`
-    is given, it generates the logs, and they omit no segment.
+    is given, it generates the logs, and they omit no segment. It takes the same arguments as
+    `past_log`.
     """
-    chosen: dict[int, Log] = {}
+    chosen: dict[int, Log] = {}  # the logs that `read` has chosen so far, by their range's number
 
     def omitted(range_id: RangeId) -> int:
         is_brief = whole_log is None and Varies.GAPS in scene.case.varies
@@ -252,7 +266,7 @@ def topic(
         return _metadata(scene, f"{name}.metadata", called, shape())
 
     found = build(scene, Topic, name, name=called, metadata=metadata, logs=logs)
-    scene.true_topics.append(found)
+    scene.true_topics.append(found)  # the step may keep or send views that match this topic
     return scene.give(found)
 
 

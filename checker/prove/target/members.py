@@ -1,6 +1,11 @@
 """Generators of the cluster's membership: the brokers that have joined or retired.
 
 Membership affects only which brokers are chosen as replicas, so most cases leave it unchanged.
+
+The `scene` is one execution path of the proof, and its *case* says which aspects of the inputs
+vary. `scene.vary` returns different options on different paths if the case varies that aspect, and
+otherwise its first option. `scene.widen` returns its first option too, except when paths are
+sampled with wider bounds. `build` calls the function for a field only when the step reads it.
 """
 
 from malachi_model.checker.prove.target.listings import disk_on
@@ -41,8 +46,8 @@ def _membership(scene: Scene, name: str) -> Membership:
     def retired() -> frozenset[Broker]:
         if not scene.vary(Varies.MEMBERS, f"{name} has shrunk", False, True):
             return frozenset()
-        first, spare = scene.widen(f"{name} lacks", *scene.brokers), scene.brokers[-1]
+        leaving, spare = scene.widen(f"{name} lacks", *scene.brokers), scene.brokers[-1]
         # There is one spare broker, so a second broker can retire only after another has joined.
-        return frozenset({first, spare} if has_grown() else {first})
+        return frozenset({leaving, spare} if has_grown() else {leaving})
 
     return scene.give(build(scene, Membership, name, added=added, retired=retired))

@@ -4,7 +4,8 @@ The roles should treat all names alike, so by symmetry one topic name can stand 
 Where it matters whether two strings are equal, as with clients, a string is an unknown integer
 (`AnyString`). A concrete string gets a negative integer that encodes its bytes (`code_of`), so the
 solver can compare both kinds. A role that depends on the letters of a name gets either answer, or
-raises `NotSymbolicError`, which leaves the proof undecided.
+raises `NotSymbolicError`, which leaves the proof undecided. `either_answer` returns True on some
+execution paths, and False on the others.
 """
 
 from collections.abc import Collection
@@ -26,6 +27,7 @@ class Name(str):
         """Explore both answers for a prefix or suffix, and refuse most other string methods."""
         if method in {"startswith", "endswith"}:
             return lambda part: either_answer(f"{self} {method} {part}")
+        # Python needs the special methods, and `code_of` needs `encode`.
         if method.startswith("_") or method == "encode" or not hasattr(str, method):
             return super().__getattribute__(method)
         raise NotSymbolicError(f"it calls {method} on a name, which may be any")
@@ -58,7 +60,10 @@ class AnyString:
         return self.code < code_of(other)
 
     def __hash__(self) -> int:
-        """Branch on which of `keys` this equals, and hash like it, so that a lookup finds it."""
+        """Branch on which of `keys` this equals, and hash like it, so that a lookup finds it.
+
+        A string that equals none of them gets the hash 0.
+        """
         return next((hash(key) for key in self.keys if self == key), 0)
 
     def __bool__(self) -> bool:
@@ -80,6 +85,7 @@ def code_of(name: Any) -> int:  # noqa: ANN401 - a string, bytes, or a broker
 
 def string_of(code: int) -> str | None:
     """Return the plain string that an integer stands for, if there is one."""
+    # Undo `code_of`, and drop its leading byte. Encoding again shows whether `code` was a string's.
     written = abs(code).to_bytes(code.bit_length() // 8 + 1)
     text = written[1:].decode(errors="replace")
     return text if code_of(text) == code and text.isprintable() else None

@@ -315,6 +315,7 @@ class Case(NamedTuple):
     operation: type | None = None
     """The one kind of operation that jobs have, if there is only one."""
     is_wide: bool = False
+    """Whether it has wider bounds than the proof, so that its paths are only sampled."""
 
 
 ANY = Case("any", ALL)
@@ -486,6 +487,7 @@ UNTAKEN: Mapping[str, str] = {
 def narrowings(bounds: Bounds) -> Iterator[str]:
     """Yield one sentence for each thing that narrows an input."""
     yield from TYPES
+    # `FIELDS` and `FIXED` both map a key to classes, and each class to some of its fields.
     for reason, kinds in FIELDS.items():
         names = (f"{kind.__name__}.{name}" for kind in kinds for name in kinds[kind])
         yield f"{reason}: {', '.join(names)}."

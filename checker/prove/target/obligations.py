@@ -36,6 +36,7 @@ ROLES: Mapping[ModuleType, Callable[..., None]] = {
 
 def kinds_of_event(role: ModuleType) -> Iterator[type]:
     """Yield each kind of message, and each other event, that a role's `step` takes."""
+    # The annotation is like `Delivery[ToStore] | Tick`, where `ToStore` is a union of messages.
     for kind in get_args(get_type_hints(role.step)["event"]):
         if get_origin(kind) is Delivery:
             yield from alternatives(get_args(kind)[0])
@@ -43,20 +44,30 @@ def kinds_of_event(role: ModuleType) -> Iterator[type]:
             yield kind
 
 
-def obligations() -> dict[str, Obligation]:
-    """Return all obligations by name."""
-    found: dict[str, Obligation] = {**QUORUM_LEMMAS, "healing is paced": pace_healing}
+def steps_of_roles() -> dict[str, Obligation]:
+    """Return, by name, the obligations in which a role takes a step. All others are lemmas."""
+    found: dict[str, Obligation] = {}
     for role, take_step in ROLES.items():
         for kind in kinds_of_event(role):
             name = f"a {role.__name__.rpartition('.')[2]} gets {kind.__name__}"
             found[name] = partial(_take_step_in_any_case, name, take_step, kind)
-    return {**found, **LEMMAS}
+    return found
+
+
+def obligations() -> dict[str, Obligation]:
+    """Return all obligations by name."""
+    return {**QUORUM_LEMMAS, "healing is paced": pace_healing, **steps_of_roles(), **LEMMAS}
 
 
 def _take_step_in_any_case(
     name: str, take_step: Callable[..., None], kind: type, scene: Scene
 ) -> None:
-    """Choose one of the obligation's cases (see `narrowing`), and take the step."""
+    """Choose one of the obligation's cases, and let the role take its step on an event of a kind.
+
+    A *case* is a subset of the inputs, and `CASES` divides the costly obligations into such
+    subsets. `scene.pick` returns a different option on different execution paths, so all cases get
+    explored.
+    """
     # A sample with wider bounds already has its one case, which varies everything.
     if not scene.case.is_wide:
         scene.case = scene.pick("the case", *CASES.get(name, (ANY,)))

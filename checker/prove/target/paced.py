@@ -2,6 +2,9 @@
 
 The network may lose any message anyway, so holding one back is always safe. The coordinator's tick
 therefore needs to be proved only with no transfer in progress, which saves many paths.
+
+The `scene` is one execution path. `scene.may` is true on some paths and false on the others,
+`build` makes any value of a class, and `scene.require` adds a claim for the solver.
 """
 
 from collections.abc import Sequence
@@ -43,7 +46,7 @@ def pace_healing(scene: Scene) -> None:
     tail = lazy_replace(arbitrary.message(scene, SendTail), segment=segment, to=to)
     wanted = [Send(source, tail) for source in sources[:2]]
     inventory = build(scene, Inventory, "inventory", copies=lambda: about_some(CopyReport, "copy"))
-    _, leaving = scene.call(
+    _transfers, leaving = scene.call(
         pacing.pace,
         settings=scene.settings,
         transfers=Map({to: about_some(pacing.Transfer, "transfer")}),

@@ -6,6 +6,11 @@ proof has to show that the offsets reported for a part are those of the records 
 
 The history defines the records of `client#n` as those whose keys range n owns. A range never
 changes its keys, so the id means the same records whenever a frontend makes it, with any view.
+
+The `scene` is one execution path. `scene.before` is the history before the step, and
+`scene.batches` pairs each request whose records have individual keys with those records.
+`scene.owned` has the positions in the keyspace that each range owns, and `POSITIONS` has the
+position of each key.
 """
 
 from functools import partial
@@ -59,7 +64,8 @@ def named_for_a_part(scene: Scene, request: RequestId, range_id: RangeId) -> Req
 
 def _keep_apart(scene: Scene, part: RequestId, whole: RequestId) -> None:
     """Assume that a new part's client differs from that of its batch and of every job."""
-    others = (whole, *getattr(scene.states[0], "jobs", ()))
+    state_before = scene.states[0]
+    others = (whole, *getattr(state_before, "jobs", ()))  # the keys of `jobs` are request ids
     scene.draw.assume(lambda: all(other.client != part.client for other in others))
 
 
@@ -71,7 +77,7 @@ def any_places(scene: Scene, name: str, part: RequestId, batch: RequestId) -> tu
         count = scene.pick(f"the length of {name}", *range(1, scene.case.elements + 1))
     places = tuple(scene.integer(f"{name}.{place}") for place in range(count))
     scene.assume(scene.before.is_part(part, batch, places))
-    scene.parts.append(part)
+    scene.parts.append(part)  # a claim about "some part of the batch" tries those in this list
     return places
 
 
@@ -90,4 +96,4 @@ def any_finished_part(scene: Scene, name: str, batch: RequestId) -> Part:
 
     places = partial(any_places, scene, f"{name}.places", request, batch)
     part: Part = build(scene, Part, name, places=places, result=result)
-    return scene.give(part, batch)
+    return scene.give(part, batch)  # the step may pass it on for this batch, without a new proof

@@ -48,7 +48,9 @@ SAMPLES = (0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 99, 100, 999_999, 1_000_000, 1 << 32, 
 """The values that are tried where a role needs an index, a float, or a number's digits or hash."""
 Z3_OPTIONS = (("arith.solver", 2), ("relevancy", 0))
 """Z3's simplex, without its filter of relevant terms, decides these small queries sooner."""
-_OF_ROLES = ("malachi_model.reference.", "malachi_model.spec.")
+_REFERENCE = "malachi_model.reference."
+_OF_ROLES = (_REFERENCE, "malachi_model.spec.")
+"""How the names of the modules begin whose code belongs to the roles, and not to the prover."""
 
 
 class Outcome(NamedTuple):
@@ -68,10 +70,14 @@ class _Explorer(Explorer):
     def run(
         self, obligation: Obligation, bounds: Bounds, roles: Roles, returns: Returns
     ) -> Outcome:
-        """Run an obligation once, on the current path."""
+        """Run an obligation once, on the current path.
+
+        Raises ExcludedError if the path contradicts an assumption, and UndecidedError if the solver
+        gives up. Any other exception becomes part of the outcome.
+        """
         self.taken.clear()
         self.scene = Scene(self, bounds, roles)
-        if self.guide is not None:
+        if self.guide is not None:  # a sampler chooses the paths, so use the wider bounds
             self.scene.case = WIDE
         try:
             obligation(self.scene)
@@ -85,32 +91,43 @@ class _Explorer(Explorer):
         return Outcome(self.scene, None)
 
     def repeated(self, values: tuple[object, ...], times: int) -> Requests:
-        """Return `values * times`."""
+        """Return `(request,) * times` for an unknown `times`, as a sequence of unknown length.
+
+        A symbolic integer calls this when a tuple is multiplied by it. A store does that to note
+        the request of each record in a batch.
+        """
         if len(values) != 1 or not isinstance(values[0], RequestId):
             raise NotSymbolicError("something other than a request is repeated")
         return Requests(self.scene, Piece(values[0], 0, times if times >= 0 else 0))  # noqa: FURB136 - `max` would branch
 
 
 def _is_crash(outcome: Outcome) -> bool:
-    """Whether the role itself has raised. Its node then crashes, with nothing changed or sent."""
+    """Whether the role itself has raised. Its node then crashes, with nothing changed or sent.
+
+    Only a failed assertion or lookup in the role's own code counts as a crash.
+    """
     error = outcome.error
-    if not isinstance(error, AssertionError | LookupError) or len(outcome.scene.states) != 1:
+    # The scene has the state before the step, and gets a second state when the step returns.
+    is_during_step = len(outcome.scene.states) == 1
+    if not isinstance(error, AssertionError | LookupError) or not is_during_step:
         return False
-    *_, (frame, _) = walk_tb(error.__traceback__)
-    return str(frame.f_globals["__name__"]).startswith(_OF_ROLES)
+    *_, (innermost_frame, _) = walk_tb(error.__traceback__)
+    return str(innermost_frame.f_globals["__name__"]).startswith(_OF_ROLES)
 
 
 def _may_come_from_a_stand_in(error: Exception) -> bool:
     """Whether a rule may have raised only because it got symbolic values."""
     is_of_type = isinstance(error, NotSymbolicError | TypeError | AttributeError)
+    # A TypeError with the message `NO_RESULT` means that the rule lacks a `return`: a real bug.
     return is_of_type and str(error) != NO_RESULT
 
 
 def _facts(path: CodePath[Outcome]) -> dict[str, None]:
     """Return what a path assumes and has decided, as an ordered set of SMT-LIB texts."""
     scene = path.outcome.scene
-    # Each assumption of the explorer is an OR of ANDs. Hints are left out, because they are claims
-    # that have to be proved.
+    # Each assumption of the explorer is an OR of ANDs. A *hint* is an assumption that only prunes
+    # paths. Hints are left out, because they are also claims that have to be proved. `domain` has
+    # the lower bounds of the unknowns, and `condition` has the results of the comparisons.
     narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     facts = (
         *scene.assumed,
@@ -131,11 +148,15 @@ class _Results:
     def __init__(self, name: str, solver: ClaimSolver, returns: Returns) -> None:
         self.name, self.solver, self.returns = name, solver, returns
         self.broken_rule: RuleError | None = None
+        """The first exception of a rule that is neither a crash nor due to symbolic values."""
         self.crashes: dict[str, RuleError] = {}
         """For each function that has crashed before it ever returned, its first error."""
         self.paths = Counter[Condition]()
+        """On how many paths each condition was claimed."""
         self.refuted: dict[Condition, Plain] = {}
+        """The counterexample to each refuted condition, as JSON."""
         self.unknown: str | None = None
+        """Why the obligation is undecided, if it is."""
         self.possible: set[Condition] = set()
         """The conditions that were claimed on a path whose premise is satisfiable."""
         self.constants: set[int] = set()
@@ -144,14 +165,27 @@ class _Results:
         """The branches that a valid state takes, in a step that does not crash."""
 
     def add(self, path: CodePath[Outcome], taken: set[str]) -> None:
-        """Check the claims of one path."""
-        scene, error = path.outcome
-        if error is not None:
-            note = self._add_crash if _is_crash(path.outcome) else self._add_error
-            note(path, error)
-            return
-        facts = _facts(path)
-        self.constants.update(abs(atom.bound) for atom in path.condition)
+        """Check the claims of one path. `taken` names the branches of the roles that it took."""
+        error = path.outcome.error
+        if error is None:
+            facts = _facts(path)
+            self._note_evidence(path, facts, taken)
+            self._check_claims(path, facts)
+        elif _is_crash(path.outcome):
+            self._add_crash(path, error)
+        else:
+            self._add_error(path, error)
+
+    def _note_evidence(
+        self, path: CodePath[Outcome], facts: dict[str, None], taken: set[str]
+    ) -> None:
+        """Note the constants, conditions and branches that a path has tried.
+
+        `scene.uncovered` is set if the step has produced a value that the proof never uses as an
+        input. If a valid state takes such a path, the obligation is undecided.
+        """
+        scene = path.outcome.scene
+        self.constants.update(abs(comparison.bound) for comparison in path.condition)
         conditions = dict.fromkeys(each.condition for each in scene.claims)
         self.paths.update(conditions.keys())
         is_uncovered = scene.uncovered is not None and self.unknown is None
@@ -163,25 +197,32 @@ class _Results:
             self.taken |= taken
             if is_uncovered:
                 self.unknown = f"the induction is not closed: {scene.uncovered}"
+
+    def _check_claims(self, path: CodePath[Outcome], facts: dict[str, None]) -> None:
+        """Ask Z3 whether a claim of a path can be false, and if so keep it in `refuted`."""
+        scene = path.outcome.scene
         # Most claims follow from less than the whole invariant, which Z3 sees much sooner.
         claims = [each.formula for each in scene.claims]
         if self.solver.counterexample(facts, claims) is None:
             return
-        facts |= _texts(scene.invariant())
+        facts = facts | _texts(scene.invariant())
         value_of = self.solver.counterexample(facts, claims)
-        if value_of is not None:
-            broken = next(each for each in scene.claims if not value_of(smtlib(each.formula)))
+        if value_of is None:
+            return
+        broken = next(each for each in scene.claims if not value_of(smtlib(each.formula)))
 
-            def solve(wishes: Iterable[str]) -> Valuation | None:
-                return self.solver.counterexample(facts | _texts(wishes), [broken.formula])
+        def solve(wishes: Iterable[str]) -> Valuation | None:
+            """Find a counterexample that also satisfies some formulas, such as small numbers."""
+            return self.solver.counterexample(facts | _texts(wishes), [broken.formula])
 
-            shown = counterexample_json(self.name, scene, broken.condition, value_of, solve)
-            self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
+        shown = counterexample_json(self.name, scene, broken.condition, value_of, solve)
+        self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
 
     def add_sample(self, path: CodePath[Outcome], taken: set[str], sampler: Sampler) -> None:
         """Check the claims of a sampled path. Its branches only guide the sampler."""
 
         def may_be_possible() -> bool:
+            """Whether the facts of the path have a solution, ignoring the rest of the invariant."""
             return self.solver.counterexample(_facts(path), [False]) is not None
 
         claimed = {each.condition for each in path.outcome.scene.claims}
@@ -194,10 +235,13 @@ class _Results:
 
         A crash is allowed in itself. But a function that crashes on every path is reported later.
         """
-        for name in self.returns.ended_by(error)[-1:]:
-            is_new = name not in self.returns.returned and name not in self.crashes
-            if is_new and self._is_possible(_facts(path), path.outcome.scene):
-                self.crashes[name] = as_rule_error(error) or RuleError(f"{name} raises {error!r}")
+        ended = self.returns.ended_by(error)
+        if not ended:
+            return
+        name = ended[-1]
+        is_new = name not in self.returns.returned and name not in self.crashes
+        if is_new and self._is_possible(_facts(path), path.outcome.scene):
+            self.crashes[name] = as_rule_error(error) or RuleError(f"{name} raises {error!r}")
 
     def _add_error(self, path: CodePath[Outcome], error: Exception) -> None:
         """Record an exception that is no crash of the node, if a valid state can cause it.
@@ -205,6 +249,8 @@ class _Results:
         It is either a bug of a rule (`broken_rule`) or a limit of the prover (`unknown`). Only the
         first of each kind is kept.
         """
+        # `UncoveredError` is the prover's own: it cannot generate some input. `as_rule_error` gives
+        # None for any other error that does not come from a rule.
         rule = None if isinstance(error, UncoveredError) else as_rule_error(error)
         is_of_rule = rule is not None and not _may_come_from_a_stand_in(error)
         is_new = (self.broken_rule if is_of_rule else self.unknown) is None
@@ -225,10 +271,12 @@ class _Results:
         return self.solver.counterexample(facts | _texts(scene.invariant()), [False]) is not None
 
     def as_json(self, condition: Condition, seconds_each: float) -> Plain:
-        """Return the result for one condition."""
+        """Return the result for one condition. `seconds_each` is the average time of a claim."""
         refuted = self.refuted.get(condition)
         # The exploration stops at the first counterexample, so the other conditions are undecided.
-        unknown = self.unknown or (self.refuted and "the step breaks another condition") or None
+        unknown = self.unknown or None
+        if unknown is None and self.refuted:
+            unknown = "the step breaks another condition"
         return {
             "law": condition.name,
             "clause": condition.clause,
@@ -251,6 +299,8 @@ def prove_obligation(
     """Prove one obligation, up to its first counterexample. Return the result as JSON.
 
     With a sampler, the bounds are wider and only its paths are taken, so the result is no proof.
+    `hear` is told of each query to the solver, and `roles` may have a seeded defect.
+
     Raises RuleError if there is no counterexample, and a rule misbehaves in a valid state.
     """
     obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES, sampler)
@@ -259,6 +309,9 @@ def prove_obligation(
     # `judging` is the time spent on checking claims. A shape is one combination of choices.
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
+    # While the paths run, the roles are patched. They report the branches that they take (into
+    # `explorer.taken`), the edited branches, and their calls. `substituted` replaces the functions
+    # that cannot work on symbolic values, such as `len`.
     with (
         probing(modules_in(target), has_edits=sampler is None) as explorer.taken,
         probing_edits() as exercised,
@@ -290,13 +343,13 @@ def prove_obligation(
         "shapes": len(shapes),
         "paths": count,
         "seconds": round(seconds, 3),
-        "drawing": round(max(0.0, seconds - judging), 3),
+        "drawing": round(max(0.0, seconds - judging), 3),  # the time spent on finding the paths
         "unknown": results.unknown,
         "laws": [results.as_json(each, seconds_each) for each in judged],
         "constants": sorted(results.constants),
         "taken": sorted(results.taken),
         EXERCISED: sorted(exercised),
-        "called": sorted(each.removeprefix(_OF_ROLES[0]) for each in returns.called),
+        "called": sorted(each.removeprefix(_REFERENCE) for each in returns.called),
         "returned": sorted(returns.returned),
         "crashes": {each: rule_error_json(rule, name) for each, rule in results.crashes.items()},
     }

@@ -4,6 +4,10 @@ Before a vnode opens an active segment (a *head*), it proposes the segment, and 
 majority of the disks replies with `Present`. The history does not record proposals, and the proof
 assumes nothing of a proposal's id, start and disks. So the proof passes only if the vnode
 establishes the conditions for opening a segment at the moment when it opens it.
+
+The `scene` is one execution path, and its *case* says which aspects of the inputs vary.
+`scene.pick` returns different options on different paths. `build` makes any value of a class. It
+calls a function that it gets for a field only when the step reads that field.
 """
 
 from functools import partial
@@ -70,6 +74,7 @@ def _proposal(scene: Scene, name: str) -> Proposal:
         "waiting": waiting,
     }
     if not is_any:
+        # Just so many disks other than b1's have replied that one more reply makes a majority.
         others = listings.first_disks(scene, f"{name}.present")[1:]
         narrowed["present"] = frozenset(others[: scene.bounds.replicas // 2])
     return scene.give(build(scene, Proposal, name, **narrowed))
@@ -78,7 +83,9 @@ def _proposal(scene: Scene, name: str) -> Proposal:
 def _head(scene: Scene, name: str) -> Segment:
     """Return a proposed segment with any id. Nothing says that a vnode has recorded it."""
     replicas = listings.first_disks(scene, name)
-    if received(scene.event, Present):  # which opens the head on whichever brokers were chosen
+    # Usually the replicas are on b1, b2 and so on. But a `Present` may open the head, and that has
+    # to be safe on whichever brokers were chosen, so then the disks are arbitrary.
+    if received(scene.event, Present):
         replicas = tuple(
             any_of_type(scene, Disk, f"{name} replica {n}") for n in range(len(replicas))
         )

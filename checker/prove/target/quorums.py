@@ -3,6 +3,10 @@
 The main proof uses three replicas by default. With three, the wrong rules "the primary and one
 more" and "all but one" happen to be majorities too. With five replicas the first is not, and with
 two the second is not. So the two counting functions are proved separately for several sizes.
+
+The `scene` is one execution path of the symbolic execution. `scene.pick` returns different options
+on different paths, `scene.call` runs the real function, and `scene.require` adds a claim for the
+solver. `ascending(a, b)` means a <= b.
 """
 
 from collections.abc import Callable, Mapping
@@ -50,7 +54,8 @@ def _count_confirmations(scene: Scene) -> None:
     primary, *followers = head.replicas
     copy = store_steps.any_copy(scene, SUBJECT, primary, Status.OPEN)
     assert copy is not None
-    lead = store_steps.any_lead(scene, SUBJECT, None)
+    # `lead.held` has the end that each follower has confirmed to the primary.
+    lead = store_steps.any_lead(scene, SUBJECT, copy=None)
     committed = scene.call(store.committed_end, segment=head, copy=copy, lead=lead)
     # A follower that has confirmed nothing counts as being at the segment's start.
     ends = [end_of(copy.span), *(lead.held.get(disk, head.start) for disk in followers)]

@@ -10,6 +10,9 @@ For example, a copy with five records is `Piece(segment, 0, 5)`. Appending a bat
 `Piece(request, 0, 1)`.
 
 An operation that pieces cannot express raises `NotSymbolicError`, and leaves the proof undecided.
+
+A comparison of unknowns makes the symbolic execution *branch*: it is explored with each possible
+result. `is_symbolic(number)` says whether a number depends on an unknown, and never branches.
 """
 
 from collections.abc import Iterator
@@ -85,7 +88,9 @@ class Run(SymbolicLength):
                 pieces[-1] = pieces[-1]._replace(length=pieces[-1].length + piece.length)
             else:
                 pieces.append(piece)
-        return type(self)(other.contents if isinstance(other, Run) else self.contents, *pieces)
+        # Prefer the right operand's `contents`, since the empty default of a `Span` has None.
+        contents = other.contents if isinstance(other, Run) else self.contents
+        return type(self)(contents, *pieces)
 
     def __radd__(self, other: object) -> "Run":
         """Handle `() + run`, as when records are appended to an empty tuple."""
@@ -147,7 +152,11 @@ class Records(Run):
         return (turn for piece in self.pieces for turn in self.contents.turns_of(piece))
 
     def enumerated(self, start: int) -> Iterator[tuple[int, Record]]:
-        """Yield any one record of each piece with its index. It stands for all of the piece."""
+        """Act as `enumerate(self, start)`, but yield only one arbitrary record of each piece.
+
+        The record's index is an unknown, so what is proved of it holds for all records of its
+        piece.
+        """
         for piece in self._turns():
             if piece.length > 0:
                 place, record = self.contents.one_of(piece)
@@ -190,7 +199,11 @@ def pieces_of(value: object, kind: type[Run]) -> tuple[Piece, ...] | None:
 
 
 def _continues(one: Piece, other: Piece) -> bool:
-    """Whether two pieces are adjacent for all values of the unknowns."""
+    """Whether two pieces are adjacent for all values of the unknowns.
+
+    The sources are compared by identity, because `==` would branch. A wrong False is harmless: the
+    pieces then just stay separate.
+    """
     gap = other.first - one.first - one.length
     return one.source is other.source and not is_symbolic(gap) and gap == 0
 

@@ -13,6 +13,9 @@ client has bound. `segments_due` relies on both facts.
 
 A vnode's `Entry` holds a topic and `decided`, which maps each client to the number and the result
 of its latest command. `ascending(a, b)` means a <= b.
+
+`is_kept(before, after, field)` says that the step has left a field untouched. It is asked first
+where it can be, because reading a field of a symbolic state costs execution paths.
 """
 
 from collections.abc import Callable
@@ -61,6 +64,8 @@ def only_its_role_sends_it(message: Message) -> Formula:
     This is claimed of every sent message, except the kinds that the sender's obligation checks by
     more specific conditions.
     """
+    # A refusal confirms no command. Nor do offsets and pages (`AboutRecords`), which the message's
+    # guarantee covers.
     if isinstance(message, Decided | Response):
         return isinstance(message.result, Refusal | AboutRecords)
     return not isinstance(message, Request | Operate | Handover | Joined)
@@ -82,7 +87,7 @@ Asked = Callable[[RequestId], object]
 
 def a_command_is_that_of_its_client(event: Event, sent: Operate, asked: Asked) -> Formula:
     """[TGT-43] A frontend sends the command that it was given, for the version that it has read."""
-    view = received(event, View)
+    view = received(event, View)  # a frontend sends a command only when it has just got a view
     if view is None or sent.command != asked(sent.request):
         return False
     return equal(sent.version, view.topic.version)
@@ -109,8 +114,14 @@ def accepted_command(event: Event, before: Entry, after: Entry) -> Operate | Non
     if operate is None or is_kept(before, after, "decided"):
         return None
     earlier = before.decided.get(operate.request.client)
-    is_new = earlier is None or earlier[0] < operate.request.number
+    is_new = earlier is None or _number_of(earlier) < operate.request.number
     return operate if is_new and _is_confirmed(after, operate.request) else None
+
+
+def _number_of(decision: tuple[int, Result]) -> int:
+    """Return the request number of a client's entry in `decided`."""
+    number, _result = decision
+    return number
 
 
 def _is_confirmed(entry: Entry, request: RequestId) -> bool:
@@ -138,7 +149,8 @@ def a_vnode_remembers_its_decisions(before: Entry, after: Entry) -> Formula:
     if is_kept(before, after, "decided"):
         return True
     kept = (
-        later is not None and (later is earlier or ascending(earlier[0] + 1, later[0]))
+        later is not None
+        and (later is earlier or ascending(_number_of(earlier) + 1, _number_of(later)))
         for client, earlier in before.decided.items()
         for later in [after.decided.get(client)]
     )
@@ -182,7 +194,10 @@ def a_range_keeps_its_keys(before: Topic, after: Topic) -> Formula:
 
 
 def a_topic_has_the_policy_that_was_bound(command: object, before: Topic, after: Topic) -> Formula:
-    """[TGT-28] A topic has the policy of the last binding that was confirmed, and at first none."""
+    """[TGT-28] A topic has the policy of the last binding that was confirmed, and at first none.
+
+    `command` is the command that this step has applied, or None.
+    """
     old, new = before.metadata.topics.get(before.name), after.metadata.topics.get(before.name)
     if new is None:
         return True
@@ -220,6 +235,7 @@ def the_ranges_of_a_topic_fit_together(topic: Topic) -> Formula:
         return False
     if not live:
         return True
+    # A block is the description of a range: its keys, its state and its parents.
     listed, blocks = metadata.topics[topic.name], [metadata.ranges[each] for each in live]
     retired = {parent for block in blocks for parent in block.parents}
     leaves = [metadata.ranges[each] for each in live if each not in retired]

@@ -50,12 +50,12 @@ class Sample(NamedTuple):
 
     @property
     def name(self) -> str:
-        """How a worker is asked for it."""
+        """The line of text by which a worker process is asked for this sample."""
         return f"{self.obligation} (wider bounds, {self.paths} draws)"
 
 
 def sample_named(name: str) -> Sample | None:
-    """Return the sample with a name, or None if that is the name of something else."""
+    """Return the sample that has this `Sample.name`, or None if no sample has that name."""
     found = re.fullmatch(r"(.*) \(wider bounds, (\d+) draws\)", name)
     return None if found is None else Sample(found[1], int(found[2]))
 
@@ -64,7 +64,7 @@ class _Path(NamedTuple):
     """The choices of a path, and the branches of edited functions that it has taken."""
 
     choices: Choices
-    near: frozenset[str] = frozenset()
+    edited_branches: frozenset[str] = frozenset()
 
 
 class _Pool:
@@ -89,6 +89,7 @@ class _Pool:
 
     def draw(self, dice: Random) -> _Path:
         """Return a path, most likely one with a rare feature."""
+        # A feature's weight is 1 / count². Drawing it counts too, so that others get their turn.
         (feature,) = dice.choices([*self.paths], [self.seen[it] ** -2 for it in self.paths])
         self.seen[feature] += 1
         return dice.choice(self.paths[feature])
@@ -98,46 +99,69 @@ class Sampler:
     """Makes the choices of some paths, for an `Explorer`."""
 
     def __init__(self, paths: float, edited: Collection[str] = ()) -> None:
-        self._left, self._edited = paths, edited
+        """`paths` is the budget, and `edited` names functions, as in "target.store.append"."""
+        self._budget, self._edited = paths, edited
         self._dice = Random(0)  # noqa: S311 - it has to repeat
-        self._near, self._ways, self._others = _Pool(), _Pool(), _Pool()
-        """By an edited branch with a condition, by all edited branches, and by any one branch."""
+        self._by_edit_and_condition = _Pool()
+        """The feature is a branch of an edited function, with a condition that the path claims."""
+        self._by_all_edits = _Pool()
+        """The feature is the set of all branches that the path takes in edited functions."""
+        self._by_any_branch = _Pool()
+        """The feature is any one branch that the path takes."""
         self._earlier = _Path({})
+        """The path that the current one mutates. It is empty if the current one is fresh."""
         self._made: Choices = {}
-        self._changed = self._full = 0.0
+        """The choices of the current path so far."""
+        self._redraw_chance = 0.0
+        """How likely the current path is to draw a choice anew, and not to repeat `_earlier`."""
+        self._last_option_chance = 0.0
+        """How likely the current path is to take the last option outright: see `FULL`."""
         self._tries, self._successes = Counter[str | Atom](), Counter[str | Atom]()
         """How often a choice was changed, and how often the path then got as far as before."""
 
     def option(self, name: str, count: int) -> int:
-        """Return which of so many options to take."""
-        drawn = count - 1 if self._dice.random() < self._full else self._dice.randrange(count)
+        """Return the index of the option to take at the choice `name`, among `count` options."""
+        takes_last = self._dice.random() < self._last_option_chance
+        drawn = count - 1 if takes_last else self._dice.randrange(count)
+        # The earlier path may have had more options at this choice.
         return self._choose(name, drawn) % count
 
     def prefers(self, atom: Atom) -> bool:
         """Return whether a comparison shall hold, if it can come out both ways."""
         chance = 0.5
         if atom.kind == "==":
-            chance = EQUAL if len(atom.parts) > 1 else CONSTANT
+            has_several_unknowns = len(atom.parts) > 1
+            chance = EQUAL if has_several_unknowns else CONSTANT
         return bool(self._choose(atom, self._dice.random() < chance))
 
     def _choose(self, key: str | Atom, drawn: int) -> int:
         """Return the earlier path's choice for `key`, or sometimes the newly `drawn` one."""
         # The share of this choice's changes that did not lose edited branches; 1 if never tried.
-        promise = (self._successes[key] + 1) / (self._tries[key] + 1)
-        is_new = self._dice.random() < self._changed * promise
+        success_rate = (self._successes[key] + 1) / (self._tries[key] + 1)
+        is_new = self._dice.random() < self._redraw_chance * success_rate
         self._made[key] = drawn if is_new else self._earlier.choices.get(key, drawn)
         return self._made[key]
 
     def note(
         self, branches: Collection[str], conditions: Sequence[str], is_possible: Callable[[], bool]
     ) -> None:
-        """Learn which branches the current path has taken, and which conditions it has claimed."""
-        near = sorted(it for it in branches if it.partition(": ")[0] in self._edited)
-        features: list[tuple[_Pool, Hashable]] = [(self._others, it) for it in sorted(branches)]
-        features += [(self._near, (branch, it)) for branch in near for it in conditions]
-        path, earlier = _Path(self._made, frozenset(near)), self._earlier
-        if near:
-            features.append((self._ways, path.near))
+        """Learn which branches the current path has taken, and which conditions it has claimed.
+
+        A branch is named like "target.store.append: `is_full` is true", after its function.
+        `is_possible` asks the solver whether any state can take the path.
+        """
+        edited = sorted(it for it in branches if it.partition(": ")[0] in self._edited)
+        features: list[tuple[_Pool, Hashable]] = [
+            (self._by_any_branch, branch) for branch in sorted(branches)
+        ]
+        features += [
+            (self._by_edit_and_condition, (branch, condition))
+            for branch in edited
+            for condition in conditions
+        ]
+        path, earlier = _Path(self._made, frozenset(edited)), self._earlier
+        if edited:
+            features.append((self._by_all_edits, path.edited_branches))
         changed = [key for key, it in self._made.items() if earlier.choices.get(key, it) != it]
         self._tries.update(changed)
         # A path that no valid state takes is useless to mutate. Checking that costs a query, so it
@@ -145,7 +169,7 @@ class Sampler:
         if any(pool.wants(feature) for pool, feature in features) and not is_possible():
             return
         # The changes succeeded unless the path took only some of the earlier one's edited branches.
-        if not path.near < earlier.near:
+        if not path.edited_branches < earlier.edited_branches:
             self._successes.update(changed)
         for pool, feature in features:
             pool.note(feature, path)
@@ -154,11 +178,14 @@ class Sampler:
         """Charge the last path to the budget, prepare the next, and say if any budget is left."""
         # A path that is longer than usual is charged by the square of its length.
         length = max(SHORT, len(self._made)) / USUAL
-        self._left -= max(length, length**2)
+        self._budget -= max(length, length**2)
+        # Choose the path to mutate: mostly one that ran edited code, and sometimes none at all.
         dice = self._dice
-        pool = dice.choice((self._near, self._ways))
+        pool = dice.choice((self._by_edit_and_condition, self._by_all_edits))
         if not pool.paths or dice.random() >= NEAR_THE_EDIT:
-            pool = self._others
+            pool = self._by_any_branch
         self._earlier = pool.draw(dice) if pool.paths and dice.random() >= FRESH else _Path({})
-        self._made, self._changed, self._full = {}, dice.choice(CHANGED), dice.choice(FULL)
-        return self._left > 0
+        self._made = {}
+        self._redraw_chance = dice.choice(CHANGED)
+        self._last_option_chance = dice.choice(FULL)
+        return self._budget > 0

@@ -12,6 +12,19 @@ about (`SUBJECT`), and five *bystander* copies, which expose a step that touches
 A `Lead` is what a primary keeps for an active segment (a *head*), and a `Waiter` is a reply that it
 holds back. A *watermark* is the segment number below which a range's segments have expired. The
 same name gives the same unknown throughout a path, and `ascending(a, b)` means a <= b.
+
+The `scene` is one execution path of the symbolic execution:
+
+- `integer` returns an unknown, and `pick` and `may` return different options on different paths.
+  `vary` does so only if the current *case* (a subset of the inputs) varies that aspect, and
+  otherwise returns its first option. A case that `is_wide` has wider bounds, and is only sampled.
+- `assume` adds a premise, and `require` adds a claim for the solver. `consider` assumes the
+  invariant of a segment or a disk. `hint(a, b)` skips the paths with a > b, and claims a <= b.
+- `before` and `history` are the history variables before and after the changes of the step.
+
+`build` makes any value of a class. It calls a function that it gets for a field only when the step
+reads that field, because each choice costs paths. `settled` reads all fields of such a lazy value.
+`is_kept` and `changed_fields` tell what a step has changed, without reading the other fields.
 """
 
 from functools import partial
@@ -67,8 +80,12 @@ def a_disk_has_the_written_records(
 ) -> Formula:
     """[TGT-3] A copy has the primary's records at their offsets, and knows their size."""
     known, found = segment.copy(disk), _as_history(segment, copy)
-    # Compare status, end and move. Field 2, `confirmed`, exists only in the history.
-    is_known = all_of(*(equal(known[place], found[place]) for place in (0, 1, 3)))
+    # `confirmed` is not compared, because it exists only in the history.
+    is_known = all_of(
+        equal(known.status, found.status),
+        equal(known.end, found.end),
+        equal(known.move, found.move),
+    )
     if copy is None:
         return is_known
     is_prefix = all_of(
@@ -79,7 +96,10 @@ def a_disk_has_the_written_records(
 
 def only_an_open_primary_leads(segment: SegmentHistory, disk: Disk, copy: Copy | None) -> Formula:
     """[TGT-9] A store counts confirmations only while it is the primary and its copy is open."""
-    return copy is not None and copy.status is Status.OPEN and same_disk(disk, segment.first[0])
+    if copy is None or copy.status is not Status.OPEN:
+        return False
+    primary = segment.first[0]  # `first` is the replica set with which the segment was opened
+    return same_disk(disk, primary)
 
 
 def a_primary_counts_only_what_was_confirmed(
@@ -115,7 +135,8 @@ def a_primary_keeps_its_own_head(segment_id: SegmentId, head: Segment | None) ->
 
 def only_expired_copies_are_forgotten(history: History, marks: Map[RangeId, int]) -> Formula:
     """[TGT-53] All segments below a watermark have expired."""
-    # This is what `Remove` guarantees of the last of them, so it stays true.
+    # Segments expire in order, so it is enough to look at the last one below each watermark, if
+    # there is one. That is also what a `Remove` guarantees, so it stays true.
     lasts = (SegmentId(range_id, Sequence(mark - 1)) for range_id, mark in marks.items())
     return all_of(
         *(any_of(ascending(last.seq, -1), history.segment(last).is_expired) for last in lasts)
@@ -179,8 +200,12 @@ def any_copy(scene: Scene, name: str, disk: Disk, *statuses: Status | None) -> C
 def any_waiter(
     scene: Scene, name: str, place: int = 0, kinds: tuple[type, ...] = (Stored, Absent)
 ) -> Waiter:
-    """Return any answer that the primary of the segment with this name holds back."""
+    """Return any answer that the primary of the segment with this name holds back.
+
+    `place` is its index among the primary's waiters, and `kinds` are the classes that it may have.
+    """
     kind = scene.pick(f"the type of {name} answer {place}", *kinds)
+    # The answer's `segment_id` is the unknown called `name`, so the answer is about this segment.
     answer: object = build(scene, kind, f"{name} answer {place}", {"segment_id": name})
     waiter = build(scene, Waiter, f"{name} waiter {place}", answer=answer)
     segment_id = listings.segment_id(scene, name)
@@ -194,11 +219,13 @@ def _any_waiters(scene: Scene, name: str) -> tuple[Waiter, ...]:
     A `Holds` is what releases such replies. Therefore that event gets one more waiter than the
     other events, also in the cases that do not vary the waiters.
     """
-    is_counting = received(scene.event, Holds) is not None
+    is_holds = received(scene.event, Holds) is not None
     if Varies.WAITERS not in scene.case.varies:
-        return (any_waiter(scene, name, 0, (Stored,)),) if is_counting else ()
-    most = scene.case.elements - (not is_counting)  # an Append adds one
+        return (any_waiter(scene, name, 0, (Stored,)),) if is_holds else ()
+    # The other events leave room for one more, because an `Append` adds a waiter.
+    most = scene.case.elements if is_holds else scene.case.elements - 1
     count = scene.pick(f"the waiters of {name}", *range(most + 1))
+    # To save paths, the proof tries an `Absent` only as the single waiter.
     kinds = (Stored, Absent) if count == 1 or scene.case.is_wide else (Stored,)
     return tuple(any_waiter(scene, name, place, kinds) for place in range(count))
 
@@ -213,6 +240,7 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
         return listings.first_disks(scene, name)[1:]
 
     def held() -> Map[Disk, int]:
+        """Return, for some followers, the highest end that they have confirmed."""
         ends = {}
         for follower in followers():
             if scene.may(f"b{follower.broker} has confirmed {name}"):
@@ -224,7 +252,9 @@ def any_lead(scene: Scene, name: str, copy: Copy | None) -> Lead:
         return Map(ends)
 
     def sent() -> Map[Disk, int]:
-        # Of the other segments, only one has records on their way, and only to one follower.
+        """Return, for some followers, the end of the records that are on their way to them."""
+        # Of the two bystanders in `LED`, only the first has records on their way, and only to one
+        # follower. For any other segment `most` is None, which allows all followers.
         most = None if scene.case.is_wide else {LED[0]: 1, LED[1]: 0}.get(name)
         return Map(
             (follower, scene.integer(f"{name} sent to b{follower.broker}"))
@@ -259,6 +289,7 @@ def _bystanders(scene: Scene, subject: SegmentId) -> dict[str, SegmentId]:
 
     They lie in the subject's range, in another range, and in another topic.
     """
+    # Three segment numbers and one range number. `led` and `near` are in the subject's range.
     led, near, far, other_range = (
         Sequence(scene.integer(f"bystander {place}", 0)) for place in range(4)
     )
@@ -322,6 +353,7 @@ def _any_store(scene: Scene) -> Store:
     broker = scene.vary(Varies.COPIES, "the store", *scene.brokers)
     disk = Disk(broker, scene.integer("the store's disk", 0))
     marks = partial(_any_watermarks, scene, subject, others["segment of another range"])
+    # `give` marks a value as a valid input, which the step may keep without a new proof.
     copies = [(scene.give(others[name]), _lazy_copy(scene, name, disk)) for name in others]
     leads = [(others[name], any_lead(scene, name, None)) for name in LED]
     status = scene.vary(Varies.COPIES, "the event's copy", *Status, None)
@@ -331,7 +363,8 @@ def _any_store(scene: Scene) -> Store:
     scene.assume(*scene.invariant_of(subject))
     if copy is not None:
         copies.insert(0, (subject, settled(copy)))
-        # The primary is the first replica of a message's segment, or a move has unlisted it.
+        # The segment in a message has its replicas on b1, b2 and so on. So its primary is b1, or
+        # else a move has taken the primary out of that set, and it is the last (spare) broker.
         may_lead = status is Status.OPEN and (
             scene.case.is_wide or broker not in scene.brokers[1:-1]
         )
@@ -400,22 +433,26 @@ def _follow_store(scene: Scene, event: Event, disk: Disk, before: Store, after: 
 def _changed_keys(before: Map[SegmentId, Copy], after: Map[SegmentId, Copy]) -> list[SegmentId]:
     """Return the segments whose copies a step has written or dropped."""
     # Compare by identity, because `==` on symbolic values would branch and read lazy fields.
-    old, new = ({(id(key), id(copy)): key for key, copy in it.items()} for it in (before, after))
+    # Values are immutable, so an entry with the same two objects is unchanged.
+    old = {(id(key), id(copy)): key for key, copy in before.items()}
+    new = {(id(key), id(copy)): key for key, copy in after.items()}
     written = [key for pair, key in new.items() if pair not in old]
-    return written + [key for pair, key in old.items() if pair not in new and key not in after]
+    dropped = [key for pair, key in old.items() if pair not in new and key not in after]
+    return written + dropped
 
 
 def _follow_copy(
     scene: Scene, event: Event, disk: Disk, segment_id: SegmentId, copy: Copy | None
 ) -> None:
     """Change the history as the step has changed a copy."""
+    # The records of a copy consist of pieces, whose `source` is a segment or a request.
     pieces = () if copy is None else pieces_of(copy.span.records, Records) or ()
     # Records that come straight from a request are new, so the primary has written a batch.
     is_write = any(isinstance(piece.source, RequestId) for piece in pieces)
     if is_write and isinstance(event, Delivery) and isinstance(event.message, Append):
         segment = scene.history.segment(segment_id)
         scene.change(changes.write_batch(segment, disk, event.message.request))
-    segment = scene.history.segment(segment_id)
+    segment = scene.history.segment(segment_id)  # read anew: each change replaces the history
     is_damage = isinstance(event, Damage) and event.segment_id == segment_id
     scene.change(
         changes.change_copy(segment, disk, _as_history(segment, copy), is_damage=is_damage)

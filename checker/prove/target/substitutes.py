@@ -72,6 +72,7 @@ def edited_originals() -> Iterator[str]:
     # A module's own `len` or `replace` would be overwritten by the substitute.
     for module in (*modules_in(target), controlplane):
         for name in _SUBSTITUTES:
+            # A module may lack the name, or have imported one of the two usual `replace` functions.
             if vars(module).get(name, replace) not in (replace, dataclasses.replace):
                 yield f"the proof replaces {name}, which {module.__name__} defines anew: {advice}"
     # The history's keys and the claims read just these fields, so they would ignore a new one.
@@ -88,11 +89,16 @@ def _hash_of(function: Any) -> str:  # noqa: ANN401 - whatever has taken a funct
         return "unknown"
     named = sorted({node.id for node in ast.walk(tree) if isinstance(node, ast.Name)})
     numbers = [it for it in map(unwrap(function).__globals__.get, named) if isinstance(it, int)]
+    # The list of numbers is hashed as one more statement, so an edited constant changes the hash.
     return hash_of_tree(ast.Module([*tree.body, *ast.parse(repr(numbers)).body], []))
 
 
 def _length(some: Any) -> int:  # noqa: ANN401 - as for `len`
-    """Replace `len`: an unknown for records, and else a `Few`, which may exceed large limits."""
+    """Replace `len`. The length of symbolic records is an unknown.
+
+    Any other length becomes a `Few`. That is an integer whose comparison with a large limit is
+    explored with both results, because the real collection may be longer than the proof's.
+    """
     return some.size if isinstance(some, SymbolicLength) else Few(builtins.len(some))
 
 
@@ -103,12 +109,18 @@ def _enumerate(some: Iterable[object], start: int = 0) -> object:
 
 def _any_rank(_: SegmentId, broker: Any) -> int:  # noqa: ANN401 - a broker's name is an integer
     """Stand in for a hash of the segment's id: rank the brokers upward or downward."""
-    scene = cast("Any", active_draw()).scene
-    return int(broker * scene.vary(Varies.RANKINGS, "the order of the ranking", -1, 1))
+    scene = cast("Any", active_draw()).scene  # that of the execution path that is running now
+    # Both signs are explored if the current case varies rankings, and otherwise only the first.
+    sign = scene.vary(Varies.RANKINGS, "the order of the ranking", -1, 1)
+    return int(broker * sign)
 
 
 def _part_for(request: RequestId, range_id: RangeId) -> object:
-    """Replace `RequestId.part_for`: give the client a concrete name, and call the original."""
+    """Replace `RequestId.part_for`: give the client a concrete name, and call the original.
+
+    The original formats the client's name into the id of a part, which a symbolic string does not
+    allow.
+    """
     scene = cast("Any", active_draw()).scene
     return _PART_FOR(named_for_a_part(scene, request, range_id), range_id)
 
@@ -133,9 +145,10 @@ def substituted() -> Iterator[None]:
             any_ranking = partial(ranking, rank_fun=_any_rank)
             stack.enter_context(patch.dict(vars(placement), ranking=any_ranking))
         stack.enter_context(patch.object(RequestId, "part_for", _part_for, create=True))
+        # On exit, put the original defaults of `Span` back.
         stack.callback(setattr, Span.__init__, "__defaults__", Span.__init__.__defaults__)
         Span.__init__.__defaults__ = _defaults_of_a_span()
-        # An unknown cannot be hashed, so maps have to compare these keys.
+        # An unknown cannot be hashed. With one hash for all ids, a map compares its keys instead.
         for kind in _IDS:
             stack.enter_context(patch.object(kind, "__hash__", lambda _: 0))
         yield
@@ -143,9 +156,10 @@ def substituted() -> Iterator[None]:
 
 def _defaults_of_a_span() -> tuple[object, ...]:
     """Return defaults that, unlike an empty tuple, can be sliced at an unknown offset."""
+    # Symbolic sequences without any piece. They never use their `contents`, so that can be None.
     nothing = {"records": Records(cast("Any", None)), "requests": Requests(cast("Any", None))}
     defaults = Span.__init__.__defaults__ or ()
-    names = [*field_types(Span)][-len(defaults) :]
+    names = [*field_types(Span)][-len(defaults) :]  # the defaults belong to the last fields
     return tuple(
         nothing.get(name, ()) if default == () else default
         for name, default in zip(names, defaults, strict=False)

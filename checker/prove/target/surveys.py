@@ -2,6 +2,12 @@
 
 The theorem does not depend on health checks. These inputs are there to show that the code which
 handles them does nothing else that is unsafe, so a few shapes are enough.
+
+The `scene` is one execution path. `scene.pick` and `scene.may` return different options on
+different paths. `build` makes any value of a class, and calls a function that it gets for a field
+only when the step reads that field. Disks with the same name are the same unknown: the "known" disk
+of a broker is the one that the vnode lists, and its "reported" disk may be another. `OWNER` is the
+first vnode.
 """
 
 from functools import partial

@@ -87,12 +87,13 @@ def any_of_type(scene: Chooser, hint: Hint, name: str) -> Any:  # noqa: ANN401, 
     if hint in _MAKERS:
         return _MAKERS[hint](scene, name)
     if hint in {str, bytes}:
+        # An unknown string, which may equal any of the strings in the roles' own tables.
         return AnyString(scene.integer(name), string_keys())
     if isinstance(hint, NewType):
         return any_of_type(scene, hint.__supertype__, name)
     if values := listed_values(hint):
         return scene.pick(name, *values)
-    if (kinds := alternatives(hint)) != (hint,):
+    if (kinds := alternatives(hint)) != (hint,):  # a union
         return any_of_type(scene, scene.pick(f"the type of {name}", *kinds), name)
     if is_record(hint):
         return build(scene, hint, name)
@@ -104,9 +105,8 @@ def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
     kind, parts = origin_of(hint), get_args(hint)
     if kind is Map:
         count = scene.pick(f"the entries of {name}", *range(most_entries(scene.case) + 1))
-        return Map(
-            any_of_type(scene, GenericAlias(tuple, parts), f"{name}.{n}") for n in range(count)
-        )
+        entry_type = GenericAlias(tuple, parts)  # `tuple[Key, Value]`
+        return Map(any_of_type(scene, entry_type, f"{name}.{n}") for n in range(count))
     if kind not in {tuple, frozenset}:
         raise UncoveredError(
             f"the proof cannot choose every {getattr(hint, '__name__', hint)} for {name}:"
@@ -134,7 +134,9 @@ def build(
     values = dict(narrowed)
     for field, hint in _free_fields(cast("type", kind), tuple(narrowed)):
         its_name = (renamed or {}).get(field, f"{name}.{field}")
-        is_plain = hint is int and kind is not Settings  # a report shows only settings that matter
+        # An integer costs no paths, so it is made at once. Settings are the exception: a report
+        # shows the fields that were made, and should show only the settings that the step read.
+        is_plain = hint is int and kind is not Settings
         values[field] = (
             scene.integer(its_name) if is_plain else partial(any_of_type, scene, hint, its_name)
         )
@@ -168,6 +170,7 @@ def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]
 @cache
 def _fixed_fields(kind: type, varies: Varies) -> dict[str, object]:
     """Return the fields of a class that stay empty because the case does not vary them."""
+    # `FIXED` maps an aspect to classes, and each class to the empty values of some of its fields.
     fixed = (kinds.get(kind, {}) for aspect, kinds in FIXED.items() if aspect not in varies)
     return {
         name: value for some in fixed for name, value in some.items() if name in field_types(kind)
@@ -177,13 +180,17 @@ def _fixed_fields(kind: type, varies: Varies) -> dict[str, object]:
 @cache
 def _can_be_lazy(kind: type) -> bool:
     """Whether a class has no special method that a `Lazy` would bypass."""
-    if kind is Settings:  # `substitutes` watches its special methods
+    # `Settings.__post_init__` only refuses invalid settings, so it may be bypassed. The module
+    # `substitutes` reports any edit of that class's special methods.
+    if kind is Settings:
         return True
     return is_dataclass(kind) and not special_methods(kind)
 
 
 def special_methods(kind: type) -> list[FunctionType]:
     """Return the hand-written methods such as `__eq__` of a class, without generated ones."""
+    # A method that `dataclass` generates was compiled under another qualified name. Newer releases
+    # of Python also add an `__annotate__` function to a class, which is not hand-written either.
     return [
         method
         for base in kind.__mro__
@@ -229,7 +236,10 @@ def listed_values(hint: Hint) -> tuple[object, ...]:
 
 @cache
 def alternatives(hint: Hint) -> tuple[Hint, ...]:
-    """Return the members of a union, with None first. A `Refusal` is one of its subclasses."""
+    """Return the members of a union, with None first. A `Refusal` is one of its subclasses.
+
+    A type that is no union is returned as the only member.
+    """
     if hint is Refusal:
         return _refusals(Refusal)
     if origin_of(hint) not in {Union, UnionType}:

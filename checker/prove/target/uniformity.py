@@ -19,6 +19,7 @@ import ast
 from collections.abc import Iterator
 from copy import copy
 from functools import cache
+from typing import NamedTuple
 
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.narrowing import FIELDS, SAMPLED
@@ -38,6 +39,8 @@ _BLOCKS = (ast.stmt, ast.match_case, ast.ExceptHandler)
 @cache
 def _fields_of(*collections: type) -> set[str]:
     """Return the names of the fields that hold one of these kinds of collection."""
+    # The classes to search: those whose fields the proof narrows, and each dataclass or named tuple
+    # that a module of the roles defines or imports.
     kinds = {kind for kinds in FIELDS.values() for kind in kinds}
     values = (value for module in modules_in(target) for value in vars(module).values())
     kinds |= {value for value in values if isinstance(value, type) and is_record(value)}
@@ -53,7 +56,16 @@ def _fields_of(*collections: type) -> set[str]:
     return found
 
 
-def bounded_parts(definition: ast.AST) -> Iterator[tuple[ast.AST, int, str]]:
+class BoundedPart(NamedTuple):
+    """A unit of code that a maintainer has to accept, and the first bounded use in it."""
+
+    code: ast.AST
+    line: int
+    reason: str
+    """What the use is, such as "a loop"."""
+
+
+def bounded_parts(definition: ast.AST) -> Iterator[BoundedPart]:
     """Yield each unit of a definition that has a bounded use, with that use's line and reason.
 
     The unit is the whole function or constant. If a function ends with a `match`, each case is a
@@ -72,11 +84,14 @@ def bounded_parts(definition: ast.AST) -> Iterator[tuple[ast.AST, int, str]]:
             return
     for part in parts:
         if use := next(bounded_uses(part), None):
-            yield part, *use
+            yield BoundedPart(part, *use)
 
 
 def bounded_uses(node: ast.AST) -> Iterator[tuple[int, str]]:
-    """Yield the line and the reason of each loop or expression that depends on the bounds."""
+    """Yield the line and the reason of each loop or expression that depends on the bounds.
+
+    Each expression of a statement yields only its first reason. A loop is not searched any further.
+    """
     if isinstance(node, ast.For | ast.While):
         yield node.lineno, "a loop"
         return
@@ -140,9 +155,10 @@ def _mapped_parts(node: ast.AST) -> list[ast.expr]:
     """
     match node:
         case ast.Call(ast.Name("tuple"), [ast.GeneratorExp(result, [loop])]) if not loop.ifs:
-            some = loop.iter
-            is_field = isinstance(some, ast.Attribute) and some.attr not in SAMPLED
-            return [result, vars(some)["value"] if is_field else some]
+            collection = loop.iter
+            if isinstance(collection, ast.Attribute) and collection.attr not in SAMPLED:
+                return [result, collection.value]
+            return [result, collection]
         case ast.Call(ast.Name("sorted"), [ast.Attribute(owner, name)], []):
             return [owner] if name in _fields_of(frozenset) - SAMPLED else []
         case _:

@@ -12,6 +12,21 @@ of the hash ring, and passes them to a new vnode only in a `Handover`.
 A *log* is the list of a range's segments, and an `Entry` holds a topic with the results of its
 latest commands. `tokens` are the vnodes' positions on the ring. A vnode that has not joined yet has
 an empty ring. `ascending(a, b)` means a <= b.
+
+The proof has the two topics `NAME` and `OTHER`, whose positions on the ring are in `HASHES`. The
+vnode `OWNER` begins alone, and `SUCCESSOR` may join it. The `scene` is one execution path:
+
+- `pick` and `may` return different options on different paths. `vary` does so only if the current
+  *case* (a subset of the inputs) varies that aspect, and otherwise returns its first option. A case
+  that `is_wide` has wider bounds, and is only sampled.
+- `assume` adds a premise, and `require` adds a claim for the solver. `consider` assumes the
+  invariant of a segment.
+- `before` and `history` are the history variables before and after the changes of the step.
+
+`build` makes any value of a class. It calls a function that it gets for a field only when the step
+reads that field, because each choice costs paths. `settled` reads all fields of such a lazy value.
+`is_kept` and `changed_fields` tell what a step has changed, without reading the other fields.
+Values are immutable, so a value that is still the same object is unchanged.
 """
 
 from collections.abc import Mapping
@@ -99,7 +114,10 @@ def _owned_by(tokens: Tokens, vnode: VnodeId, ring: Ring) -> set[TopicName]:
 
 
 def _given_to(before: Vnode, after: Vnode) -> Ring:
-    """Return the vnodes to which a step has given a part of its vnode's arc."""
+    """Return the vnodes to which a step has given a part of its vnode's arc.
+
+    These are the new members of its ring. A vnode that is just joining has had no arc to give away.
+    """
     return after.ring - before.ring if before.ring else frozenset()
 
 
@@ -129,7 +147,11 @@ def only_the_owner_lists_a_topic(entries: Map[TopicName, Entry], owned: set[Topi
 
 
 def a_topic_stays_with_one_vnode(before: Entry | None, after: Entry | None) -> Formula:
-    """[TGT-33] A topic stays where it is, or leaves in a handover."""
+    """[TGT-33] A topic stays where it is, or leaves in a handover.
+
+    `before` and `after` are the topic's entries, or None if there is none. `after` may be in a
+    handover.
+    """
     return before is None or after is not None
 
 
@@ -167,7 +189,8 @@ def a_vnode_lists_each_disk_under_its_broker(disks: Map[Broker, Disk]) -> Formul
 def current_log(scene: Scene, name: str, range_id: RangeId, most: int) -> Log:
     """Return any listing that the owner of a range can have now."""
     log = listings.past_log(scene, name, range_id, most)
-    scene.consider(SegmentId(range_id, Sequence(log.next_seq - len(log.segments) - 1)))
+    last_expired = SegmentId(range_id, Sequence(log.next_seq - len(log.segments) - 1))
+    scene.consider(last_expired)
     scene.assume(a_vnode_lists_the_history(scene.before, range_id, log))
     return log
 
@@ -248,7 +271,7 @@ def _any_vnode(scene: Scene, kind: type) -> Vnode:
         return build(scene, Handover, f"pending for {to}", **narrowed)
 
     def handovers() -> Map[VnodeId, Handover]:
-        later = sorted(ring - {OWNER, name})
+        later = sorted(ring - {OWNER, name})  # the vnodes that this one may have handed topics to
         return Map((to, handover(to)) for to in later if scene.may(f"{to} has not confirmed"))
 
     return build(
@@ -270,12 +293,15 @@ def _any_event(scene: Scene, kind: type, vnode: Vnode) -> Event:
     """Return any event of a kind for this vnode."""
     narrowed = {}
     if kind is Handover:
+        # Until the vnode joins, its ring is empty, and nobody can change the handover's topics.
         narrowed = _fields_of_a_handover(scene, "message", vnode.name, is_current=not vnode.ring)
     event: Event = arbitrary.event(scene, kind, vnode.name, **narrowed)
-    # A coordinator never sends a request id, as its own obligations show.
+    # A coordinator never sends a request id, as its own obligations show. So a message that has
+    # one comes from another kind of node.
     if isinstance(event, Delivery) and not requests.a_coordinator_makes_no_request(event.message):
         scene.assume(negation(scene.before.is_coordinator(event.sender)))
-    # In these cases the proposal lacks only the reply of the first broker.
+    # Unless the case varies proposals, the vnode has one proposed segment, which waits only for
+    # the `Present` of the first broker. So let that broker be the one that replies.
     if kind is Present and Varies.PROPOSALS not in scene.case.varies:
         disk = requests.received(event, Present).disk
         scene.draw.assume(lambda: disk.broker == scene.brokers[0])
@@ -289,6 +315,7 @@ def take_step(scene: Scene, kind: type) -> None:
     """Let any vnode take one step on any event of a kind."""
     before = _any_vnode(scene, kind)
     event = _any_event(scene, kind, before)
+    # `Start` follows a crash, which leaves only the durable fields of the state.
     after: Any = scene.step(crashed(before) if kind is Start else before, event)
 
     scene.require(a_ring_changes_only_by_a_handover, arbitrary.tokens(scene), event, before, after)
@@ -362,7 +389,7 @@ def _follow_entry(scene: Scene, event: Event, old_entry: Entry, new_entry: Entry
     for range_id in sorted({*before.logs, *after.logs}):
         old, new = before.logs.get(range_id, empty), after.logs.get(range_id, empty)
         if old is empty:
-            # A range that the topic has never had is listed like one without segments.
+            # The topic has never had this range. The invariant treats it as having an empty log.
             scene.assume(a_vnode_lists_the_history(scene.before, range_id, old))
         if new is not old:
             _follow_log(scene, event, range_id, settled(old), new)
@@ -375,6 +402,7 @@ def _note_request(scene: Scene, topic: Topic, segment_id: SegmentId) -> None:
     This is what the theorem means by a request. It reads only the history and the topic's fields,
     so a vnode that obeys an outdated `Expire` removes a segment that no request covers.
     """
+    # The segments with numbers below `over` are known to exceed these retention limits.
     over = scene.history.over_limits(segment_id.range_id, limits_of(scene.settings, topic))
     is_deleted = segment_id.range_id not in topic.metadata.ranges
     is_requested = is_deleted or ascending(segment_id.seq + 1, over)

@@ -26,13 +26,16 @@ from malachi_model.checker.support.supervision import supervise_rules
 def main() -> None:
     """Write the result of each obligation as one line of JSON."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # an interrupt is for whoever started this
-    supervise_rules()
-    answers, sys.stdout = sys.stdout, sys.stderr  # a role may print
+    supervise_rules()  # makes a rule raise if it hangs, exits or forgets to return its result
+    # Keep the real standard output for the results. Whatever a role prints goes to standard error.
+    answers = sys.stdout
+    sys.stdout = sys.stderr
     given = json.loads(sys.argv[1])
-    asked, defect = given["asked"], given["defect"] and target_defect_named(given["defect"])
+    asked = given["asked"]  # the user's options
+    defect = target_defect_named(given["defect"]) if given["defect"] else None
     bounds, folder = Bounds(asked["replicas"], asked["segments"]), asked["scripts"]
     roles = defect.roles if defect else Roles()
-    last_proof = cache(LastProof)
+    last_proof = cache(LastProof)  # it is read once, and only if a sample needs it
     for name in map(str.strip, sys.stdin):
         # With `--smtlib`, each query to the solver is also written to a file.
         hear = None if folder is None else QueryWriter(Path(folder), name).write_query
