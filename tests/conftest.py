@@ -65,7 +65,7 @@ def pytest_pycollect_makeitem():
 
 def pytest_collection_modifyitems(config, items):
     rank = rank_by_changes(config.rootpath)
-    items.sort(key=lambda item: rank(item.path))
+    items.sort(key=lambda item: (not item.get_closest_marker("early"), rank(item.path)))
 
 
 def pytest_configure(config):

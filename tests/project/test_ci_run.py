@@ -56,17 +56,18 @@ def ci(tmp_path):
 
 
 def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readme(ci):
-    done = ci()
+    done, listed = ci(), ci("--list").stdout.split()
 
     begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
-    assert (done.returncode, begun) == (0, [*ci("--list").stdout.split(), "summary"])
+    assert (done.returncode, begun) == (0, [*listed[: listed.index("rest")], "slow", "summary"])
+    assert (done.called.count("lowest "), done.called.count("elixir today")) == (1, 1)
     targets = Counter(line.split()[1] for line in done.called if line.startswith("make "))
     assert [targets[each] for each in ("lint", "test", "check")] == [1, 1, 1]
     assert targets.keys().isdisjoint({"test-long", "mutants"})
 
 
 def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
-    faults = {"lint": "make lint", "standalone": "elixir", "observe": " tests/observe"}
+    faults = {"lint": "make lint", "standalone": "elixir", "slow": "not\\ after_check"}
 
     done = ci(faults=faults.values())
 
@@ -77,6 +78,16 @@ def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
     assert len(done.called) == len(ci().called)
     assert [ci(part, faults=[fault]).returncode for part, fault in faults.items()] == [1, 1, 1]
     assert ci("quick", "check", faults=faults.values()).returncode == 0
+
+
+@pytest.mark.parametrize("parts", [("lint", "standalone"), ("standalone", "lint")])
+def test_standalone_runs_once_beside_lint_and_keeps_its_own_faults(parts, ci):
+    done = ci(*parts, faults=["lowest"])
+
+    assert (done.returncode, done.called.count("lowest ")) == (1, 1)
+    assert "== standalone\n-- .ci/lowest\n" in done.stdout
+    assert "FAILED standalone: .ci/lowest ended with 2" in done.stdout
+    assert "FAILED lint" not in done.stdout
 
 
 def test_long_is_its_listed_parts_and_has_the_deep_check_and_the_mutants(ci):
@@ -159,15 +170,16 @@ def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
     folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
     if "after_check" in marks:
         folders = {Path("tests/project")}  # the mark is refused anywhere else
-    default, long = (list(selections(ci(*words).called)) for words in ((), ("long",)))
+    ways = {"default": (), "listed": ci("--list").stdout.split(), "long": ("long",)}
+    runs = [list(selections(ci(*words).called)) for words in ways.values()]
 
     counts = {
-        tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in (default, long))
+        tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in runs)
         for folder in folders
     }
 
-    assert counts == {(0, 1) if "long" in marks else (1, 0)}
-    assert all((ROOT / path).is_dir() for each in default + long for path in each.paths)
+    assert counts == {(0, 0, 1) if "long" in marks else (1, 1, 0)}
+    assert all((ROOT / path).is_dir() for parts in runs for each in parts for path in each.paths)
 
 
 @pytest.mark.slow

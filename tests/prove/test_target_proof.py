@@ -33,6 +33,7 @@ def refuted_by(result):
 
 
 @pytest.mark.slow
+@pytest.mark.early
 def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(
     capsys, monkeypatch, tmp_path
 ):

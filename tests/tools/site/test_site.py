@@ -35,7 +35,10 @@ from malachi_model.spec.clauses import clauses
 from testbed.releases import DATA
 from tests.support.installs import environment, once, run_there
 
-slow = pytest.mark.slow
+
+def slow(test):
+    """Mark a test as slow. The first one builds the sites, so it must not come late in a run."""
+    return pytest.mark.early(pytest.mark.slow(test))
 
 
 class Html(HTMLParser):
