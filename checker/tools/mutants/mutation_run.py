@@ -201,7 +201,12 @@ def _collected_tests(answer: Answer) -> tuple[str, ...]:
 
 ROOT = Path(__file__).resolve().parents[3]
 FLOORS = ("spec", "reference", "checker", "testbed", "tests")
-REACHES = ("malachi_model.reference", "tests.support.oracles", "malachi_model.checker.model.cases")
+REACHES = (
+    "malachi_model.reference",
+    "testbed.defects.interactions",
+    "tests.support.oracles",
+    "malachi_model.checker.model.cases",
+)
 """The modules that run the reference. A test file is used on mutants only if it imports one."""
 OTHERS = (
     *("search/", "commands/", "observe/", "tools/mutants/", "tools/explorer/", "spec/test_invar"),
