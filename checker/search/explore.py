@@ -294,7 +294,7 @@ def _try_compiling(begun: Search, options: Options, state: Checkpoint | None) ->
 def _new_compiled_search(begun: Search, options: Options) -> "Compiled":
     """Return a compiled search that continues `begun`. Raises NoMachineCodeError without LLVM."""
     try:
-        from malachi_model.checker.search.compiled.partitions import memory_budget  # noqa: PLC0415 - slow to import, and only for large models
+        from malachi_model.checker.search.compiled.budget import memory_budget  # noqa: PLC0415 - slow to import, and only for large models
         from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - slow to import, and only for large models
     except (ImportError, OSError) as error:
         raise llvmlite_error(error) from error

@@ -201,7 +201,7 @@ def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None
 @pytest.mark.slow
 def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
     )
 
     report = search(fencecore(*SIZE), options=options(None, memory=1 << 30, spill=tmp_path))
@@ -223,7 +223,7 @@ def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
         take(file, start, size)
 
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
     )
     monkeypatch.setattr(os, "posix_fallocate", fallocate)
     said: list[str] = []
@@ -245,7 +245,7 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.partitions.resident_bytes", lambda: 1 << 30
+        "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
     )
     monkeypatch.setattr(os, "posix_fallocate", fallocate)
     said: list[str] = []

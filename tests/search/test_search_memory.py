@@ -11,18 +11,18 @@ import pytest
 
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.breadth_first import search as plain_search
-from malachi_model.checker.search.compiled import partitions as budgets
-from malachi_model.checker.search.compiled.layout import PRESENT
-from malachi_model.checker.search.compiled.machinecode import load_kernels
-from malachi_model.checker.search.compiled.memory import Block
-from malachi_model.checker.search.compiled.partitions import (
-    Partition,
+from malachi_model.checker.search.compiled import budget as budgets
+from malachi_model.checker.search.compiled.budget import (
     RamBudget,
     is_in_memory,
     memory_allowed,
     memory_budget,
     spill_folder,
 )
+from malachi_model.checker.search.compiled.layout import PRESENT
+from malachi_model.checker.search.compiled.machinecode import load_kernels
+from malachi_model.checker.search.compiled.memory import Block
+from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
 
 

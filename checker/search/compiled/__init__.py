@@ -5,6 +5,7 @@ distinct inputs than the model has states. Python runs it once for each input, a
 builds all other successors from those cached results, with a few operations on bits.
 
 Read `search` first. `layout` packs a state into bits, `kernels` has the inner loops, `lookups` the
-cached results, and `partitions` the visited states. `arrivals` and `symmetry` save work without
-missing a state. `compiling`, `machinecode` and `memory` turn the loops into machine code.
+cached results, and `partitions` the visited states. `repacking` moves those to a wider layout, and
+`budget` moves them to files if memory is short. `arrivals` and `symmetry` save work without missing
+a state. `compiling`, `machinecode` and `memory` turn the loops into machine code.
 """

@@ -31,7 +31,7 @@ from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields
 from malachi_model.checker.search.compiled.machinecode import Kernels, slot_words
 from malachi_model.checker.search.compiled.memory import WORD, Block
-from malachi_model.checker.search.compiled.partitions import Repacking, fields_between
+from malachi_model.checker.search.compiled.repacking import Repacking, fields_between
 from malachi_model.checker.search.evaluation import Evaluation
 from malachi_model.checker.search.tables import Row, Tables, Update, ids_of, key_of
 from malachi_model.checker.support.errors import ModelError

@@ -41,6 +41,7 @@ from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.arrivals import skip_masks
+from malachi_model.checker.search.compiled.budget import NO_BUDGET, RamBudget, disk_full_text
 from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields, layout_for
 from malachi_model.checker.search.compiled.lookups import (
     SAMPLE,
@@ -53,14 +54,9 @@ from malachi_model.checker.search.compiled.lookups import (
 )
 from malachi_model.checker.search.compiled.machinecode import load_kernels
 from malachi_model.checker.search.compiled.memory import FULL_WORD, WORD, Block
-from malachi_model.checker.search.compiled.partitions import (
-    NO_BUDGET,
-    PARTITIONS,
-    Buffers,
-    Partition,
-    RamBudget,
+from malachi_model.checker.search.compiled.partitions import PARTITIONS, Buffers, Partition
+from malachi_model.checker.search.compiled.repacking import (
     Repacking,
-    disk_full_text,
     fields_between,
     fields_from_ids,
     repack_into_halves,
