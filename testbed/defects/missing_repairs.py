@@ -6,7 +6,8 @@ from itertools import count
 from malachi_model.checker.model.calls.repairs import REPAIRS, rules_with
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.sampling.dice import Dice
-from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.drawing import Drawer
+from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.search.report import collector_paused
 

@@ -1,10 +1,12 @@
 """Random runs of the cluster model, and the edit-guided runs of all three protocols.
 
 An exhaustive search covers only a few operations, so `check` adds long random runs. For the
-documented and the repaired protocol, `drawing` makes a run from a seed, while `player` executes it
-and checks the invariants. `shrinking` shortens a run that fails, and `campaign` plays many runs and
-counts what they reached. A run is a script with `steps`, so a failure is searched, shown and saved
-like that of any scope. `paths` makes such a script from a path of a search.
+documented and the repaired protocol, `mixes` draws a run's cluster and its kinds of operations and
+faults, `drawing` the order of the operations, and `act_runner` the fates of their messages.
+`player` executes each step and checks the invariants. `shrinking` shortens a run that fails, and
+`campaign` plays many runs and counts what they reached. A run is a script with `steps`, so a
+failure is searched, shown and saved like that of any scope. `paths` makes such a script from a path
+of a search.
 
 The target's ordinary random runs are in `network`. The runs that `check` adds after an edit, for
 any protocol, are here, and begin in `near_edit`.

@@ -31,6 +31,7 @@ ROUND_NUMBERS = (
 )
 """The numbers at which an integer gets longer, or no longer fits a common type."""
 PAGE_SIZES = (1, 1, 1, 2, 2, 2, 3, 3, 4, 5, 7, 10, 100, 1001)
+"""A run stores few records, so most pages are small enough to end within a segment."""
 LARGE_BATCHES = (3, 4, 5, 6, 9, 11)
 """The numbers of records in a large batch. Judging a run takes time with the square of its size."""
 SOURCES = 40
@@ -38,20 +39,45 @@ SOURCES = 40
 EPOCH = 1_700_000_000_000
 """A real clock's time in milliseconds, which needs more than 32 bits."""
 
+# Each value below has beside it what it balances, but the exact numbers are guesses, and are not
+# derived from anything. `python -m bench.blind_defects` shows what a change does to the bugs found.
+
+# Offsets and positions. Each is small in some runs, so that a bug of only the other one can show.
+LARGE_FIRST_OFFSET = 0.8  # the higher one, because most rules compute with offsets
+LARGE_FIRST_SEGMENT = 0.6
+SMALL_STARTS = (1, 2, 5)  # they still expose a rule that takes the start to be 0
+BELOW_ROUND_NUMBER = (1, 1, 2, 3)  # a run adds few records and segments, and has to get past it
+LARGE_FIRST_SOURCE = 0.3  # of a run's commits; a real cursor begins at the source 0
+OFFSETS_FROM_ROUND_NUMBER = (1, 2, 3)  # few, so that the commits soon reach the next source
+
+# Times.
+JUMP_TO_REAL_TIME = 0.05  # rare, because all segments so far are then older than any offered limit
+CLOCK_JUMPS = (-3, -1, 1, 3)  # in drawn durations, so that a jump is below or beyond a timeout
+
+# Limits of retention. The offered limit stays in some runs, and the others get one at a boundary.
+OFFERED_AGE = 0.3
+OFFERED_SIZE = 0.4
+AROUND_AGE = (-1, -1, 0, 1)  # a limit just below the age is favoured: the segment then expires
+AROUND_SIZE = (-1, -1, 0, 0, 1)  # `>` and `>=` differ only at the size itself
+
+# Other arguments.
+LARGE_BATCH = 0.05  # rare, because large batches make the invariants slow to check
+TOKEN_ANYWHERE = 0.5  # otherwise it is at a topic's hash, where being off by one changes the owner
+TOKEN_POSITIONS = 16  # evenly spaced on the ring; enough for the few vnodes of a run
+UNDEFINED_POLICY = 0.3  # it tests what happens without a policy, and the others test placement
+SWAPPED_MERGE = 0.5  # a client may name the two ranges in either order
+
 
 def _below_a_round_number(dice: Dice) -> int:
     """Draw a number that a few more records or segments take past a round one."""
-    return dice.pick(ROUND_NUMBERS) - dice.pick((1, 1, 2, 3))
+    return dice.pick(ROUND_NUMBERS) - dice.pick(BELOW_ROUND_NUMBER)
 
 
 def _start(dice: Dice, _now: Situation, _offered: str) -> str:
-    """Draw the first offset and segment number of a topic whose earlier records have expired.
-
-    Each of the two is small in some runs, so that a bug which only the other one triggers can show.
-    """
+    """Draw the first offset and segment number of a topic whose earlier records have expired."""
     offset, segment = (
-        _below_a_round_number(dice) if dice.flip(chance) else dice.pick((1, 2, 5))
-        for chance in (0.8, 0.6)
+        _below_a_round_number(dice) if dice.flip(chance) else dice.pick(SMALL_STARTS)
+        for chance in (LARGE_FIRST_OFFSET, LARGE_FIRST_SEGMENT)
     )
     return f"offset {offset} in segment {segment}"
 
@@ -59,14 +85,16 @@ def _start(dice: Dice, _now: Situation, _offered: str) -> str:
 def draw_positions(dice: Dice) -> list[tuple[int, int]]:
     """Draw the rising (source, offset) positions that the consumer groups of a run commit.
 
+    A *source* is one of the ranges that a consumer reads in turn, from the oldest ancestor on.
     The offsets in each source cross a round number, such as 9, 10, 11. That exposes a comparison
     that depends on the number of digits or bits.
     """
-    first = _below_a_round_number(dice) if dice.flip(0.3) else 0
+    first = _below_a_round_number(dice) if dice.flip(LARGE_FIRST_SOURCE) else 0
     positions = []
     for source in range(first, first + SOURCES):
-        offset = dice.pick(ROUND_NUMBERS)
-        positions += [(source, offset + each) for each in range(-1, dice.pick((1, 2, 3)))]
+        round_number = dice.pick(ROUND_NUMBERS)
+        end = round_number + dice.pick(OFFSETS_FROM_ROUND_NUMBER)
+        positions += [(source, offset) for offset in range(round_number - 1, end)]
     return positions
 
 
@@ -79,32 +107,40 @@ def _duration(dice: Dice, now: Situation) -> int:
 
 def _step(dice: Dice, now: Situation, _offered: str) -> str:
     """Draw the line that lets time pass, rarely by so much that the time needs over 32 bits."""
-    step = EPOCH if dice.flip(0.05) else _duration(dice, now)
+    step = EPOCH if dice.flip(JUMP_TO_REAL_TIME) else _duration(dice, now)
+    # Without a number, the line lets one timeout of a fence pass.
     return "time passes" if step == now.setup.window else f"time passes by {step}"
 
 
 def _jump(dice: Dice, now: Situation, _offered: str) -> str:
     """Draw by how much a clock jumps, forward or back."""
-    return str(dice.pick((-3, -1, 1, 3)) * _duration(dice, now))
+    return str(dice.pick(CLOCK_JUMPS) * _duration(dice, now))
 
 
 def _age(dice: Dice, now: Situation, offered: str) -> str:
     """Draw a limit of age, mostly at or next to the time since a segment was opened or sealed."""
-    segments = (one for _, one in (*now.sealed, *now.heads))
-    times = [it for one in segments for it in (one.opened_at, one.sealed_at) if it is not None]
-    if not times or dice.flip(0.3):
+    segments = [segment for _, segment in (*now.sealed, *now.heads)]
+    moments = [moment for segment in segments for moment in (segment.opened_at, segment.sealed_at)]
+    times = [moment for moment in moments if moment is not None]
+    if not times or dice.flip(OFFERED_AGE):
         return offered
-    return str(max(0, now.around.now - dice.pick(times) + dice.pick((-1, -1, 0, 1))))
+    age = now.around.now - dice.pick(times)
+    return str(max(0, age + dice.pick(AROUND_AGE)))
 
 
 def _size(dice: Dice, now: Situation, offered: str) -> str:
     """Draw a limit of size, mostly at or next to the bytes of a range's newest sealed segments."""
-    if not now.sealed or dice.flip(0.4):
+    if not now.sealed or dice.flip(OFFERED_SIZE):
         return offered
-    range_id = dice.pick(now.sealed)[0].range_id
-    sizes = [one.byte_size or 0 for each, one in now.sealed if each.range_id == range_id]
-    kept = dice.pick([*accumulate(reversed(sizes))])
-    return f"more than {max(0, kept + dice.pick((-1, -1, 0, 0, 1)))} bytes"
+    chosen_id, _ = dice.pick(now.sealed)
+    sizes = [
+        segment.byte_size or 0
+        for segment_id, segment in now.sealed
+        if segment_id.range_id == chosen_id.range_id
+    ]
+    # Retention keeps the newest segments, so its decision changes at each sum of the last sizes.
+    boundary = dice.pick([*accumulate(reversed(sizes))])
+    return f"more than {max(0, boundary + dice.pick(AROUND_SIZE))} bytes"
 
 
 def _page(dice: Dice, _now: Situation, _offered: str) -> str:
@@ -119,8 +155,7 @@ def _history_pages(dice: Dice, _now: Situation, _offered: str) -> str:
 
 def _batch(dice: Dice, now: Situation, offered: str) -> str:
     """Draw the records of a produce: now and then many, and with keys for the whole keyspace."""
-    # Large batches are rare, because they make the invariants slow to check.
-    if dice.flip(0.05):
+    if dice.flip(LARGE_BATCH):
         count = dice.pick(LARGE_BATCHES)
     # The offered keys were chosen for the default keyspace, and this run has a larger one.
     elif now.setup.bits > BITS:
@@ -131,10 +166,10 @@ def _batch(dice: Dice, now: Situation, offered: str) -> str:
 
 
 def _token(dice: Dice, now: Situation, _offered: str) -> str:
-    """Draw a free token of the ring: anywhere, or at or next to the hash of a topic."""
+    """Draw a new vnode's position on the hash ring: anywhere, or at or next to a topic's hash."""
     size = 1 << now.control.ring_bits
-    if dice.flip(0.5):
-        token = dice.pick(range(16)) * size // 16
+    if dice.flip(TOKEN_ANYWHERE):
+        token = dice.pick(range(TOKEN_POSITIONS)) * size // TOKEN_POSITIONS
     else:
         token = position_of(dice.pick((TOPIC, OTHER)).encode(), size) + dice.pick((-1, 0, 1))
     while token in dict(now.control.ring):
@@ -144,7 +179,7 @@ def _token(dice: Dice, now: Situation, _offered: str) -> str:
 
 def _policy(dice: Dice, _now: Situation, offered: str) -> str:
     """Draw the placement policy to which a topic is bound: at times one that is not defined."""
-    return "undefined" if dice.flip(0.3) else offered
+    return "undefined" if dice.flip(UNDEFINED_POLICY) else offered
 
 
 def _unchanged(_dice: Dice, _now: Situation, offered: str) -> str:
@@ -166,17 +201,22 @@ ARGUMENTS: Mapping[str, Callable[[Dice, Situation, str], str]] = {
     r"^(?:the consumer|consumer \d)": _unchanged,
 }
 """For the regex of each free argument, the function that draws its words from the offered ones."""
-_ANY_ARGUMENT = re.compile("|".join(f"({each})" for each in ARGUMENTS))
+_ANY_ARGUMENT = re.compile("|".join(f"({regex})" for regex in ARGUMENTS))
 _DRAWS = tuple(ARGUMENTS.values())
 _MERGE = re.compile(f"(?<=merges ){RANGE} and {RANGE}")
 
 
 def with_drawn_arguments(line: str, dice: Dice, now: Situation) -> str:
     """Return a line that an act offers in the state `now`, with its free arguments drawn anew."""
-    if _MERGE.search(line) and dice.flip(0.5):
+    if _MERGE.search(line) and dice.flip(SWAPPED_MERGE):
         return _with_ranges_swapped(line)
-    # Each regex of `ARGUMENTS` is one group, so the group that has matched selects the function.
-    return _ANY_ARGUMENT.sub(lambda it: _DRAWS[(it.lastindex or 1) - 1](dice, now, it[0]), line)
+
+    def drawn_words(found: re.Match[str]) -> str:
+        # Each regex of `ARGUMENTS` is one group, so the matching group selects the function.
+        draw = _DRAWS[(found.lastindex or 1) - 1]
+        return draw(dice, now, found[0])
+
+    return _ANY_ARGUMENT.sub(drawn_words, line)
 
 
 def is_offered(line: str, now: Situation) -> bool:
@@ -185,9 +225,14 @@ def is_offered(line: str, now: Situation) -> bool:
     Free arguments, the order of a merge's ranges and the suffix `at once` do not count.
     """
     offered = ACTS[parse_task(line, is_atomic=False).name].lines(now)
-    bare = _ANY_ARGUMENT.sub("", line).removesuffix(" at once")
+    bare = _without_arguments(line)
     wanted = bare, _with_ranges_swapped(bare)
-    return any(_ANY_ARGUMENT.sub("", it).removesuffix(" at once") in wanted for it in offered)
+    return any(_without_arguments(offer) in wanted for offer in offered)
+
+
+def _without_arguments(line: str) -> str:
+    """Return a line without its free arguments and without the suffix `at once`."""
+    return _ANY_ARGUMENT.sub("", line).removesuffix(" at once")
 
 
 def _with_ranges_swapped(line: str) -> str:

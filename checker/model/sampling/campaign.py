@@ -26,8 +26,9 @@ from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.costs import Costs, costs_of
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling.dice import Dice
-from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.drawing import Drawer
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
+from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.player import Player, play_as
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, script_of
@@ -40,7 +41,10 @@ from malachi_model.checker.support.processes import REQUEST
 _CACHE_IGNORES = ("REQUEST", "call_model_function", "collector_paused", "time", "wrongly_excused")
 
 TRACED = 5
-"""The invariants of the rules are checked in each run whose seed is a multiple of this."""
+"""The invariants of the rules are checked in each run whose seed is a multiple of this.
+
+Such a run takes twice as long, so only a few are checked in that way.
+"""
 
 
 @dataclass(slots=True)
@@ -49,7 +53,7 @@ class Tally:
 
     runs: int = 0
     acts: int = 0
-    """Of the target protocol: the requests of clients."""
+    """The operations that were begun. For the target protocol, these are the clients' requests."""
     steps: int = 0
     reached: set[str] = field(default_factory=set)
     """The names of the acts and messages that ran, and the kinds of the faults that hit."""
@@ -60,7 +64,7 @@ class Tally:
     races: Counter[str] = field(default_factory=Counter)
     """For each race of the target protocol, the number of runs that have reached it."""
     served: int = 0
-    """In how many runs of the target protocol service was due, and so was judged."""
+    """In how many runs of the target protocol liveness was required, and so was checked."""
     excused: dict[int, Excused] = field(default_factory=dict)
     """By seed, the runs that known holes excuse, as long as `after_experiments` has not run."""
     costs: Costs = field(default_factory=Counter)
@@ -78,15 +82,17 @@ class Tally:
     def sum_of(tallies: Iterable["Tally"]) -> "Tally":
         """Return the tally of all runs together."""
         total = Tally()
-        for each in tallies:
-            total.runs, total.acts = total.runs + each.runs, total.acts + each.acts
-            total.steps += each.steps
-            total.reached |= each.reached
-            total.holes += each.holes
-            total.races += each.races
-            total.served += each.served
-            total.costs += each.costs
-            total.failing = min({total.failing, each.failing} - {None}, default=None)  # type: ignore[type-var] # None is taken out
+        for tally in tallies:
+            total.runs += tally.runs
+            total.acts += tally.acts
+            total.steps += tally.steps
+            total.reached |= tally.reached
+            total.holes += tally.holes
+            total.races += tally.races
+            total.served += tally.served
+            total.costs += tally.costs
+            failing = [seed for seed in (total.failing, tally.failing) if seed is not None]
+            total.failing = min(failing, default=None)
         return total
 
 
@@ -127,14 +133,18 @@ class ClusterSampler:
 
     def _unexplained(self, player: Player) -> frozenset[str]:
         """Return the violated invariants that no known bug triggered in the run can cause."""
-        hole_of, opened = self.tolerance.hole_of, player.history.holes
-        return frozenset(each for each in player.broken if hole_of(each, opened) is None)
+        triggered = player.history.holes
+        return frozenset(
+            invariant
+            for invariant in player.broken
+            if self.tolerance.hole_of(invariant, triggered) is None
+        )
 
     def count_run(self, seed: int, tally: Tally) -> None:
         """Play a seed's run, and add it to a tally."""
         player = self.play(seed)
         tally.runs += 1
-        tally.acts += sum(bool(each.step.line) for each in player.played)
+        tally.acts += sum(bool(played.step.line) for played in player.played)
         tally.steps += len(player.played)
         tally.reached |= player.reached
         if self._unexplained(player):
@@ -143,8 +153,9 @@ class ClusterSampler:
         # The run is kept, so that `Tally.after_experiments` can test the excuse.
         if excused := excused_in(player, self.tolerance):
             tally.excused[seed] = excused
-        hole_of = partial(self.tolerance.hole_of, opened=player.history.holes)
-        tally.holes.update({*filter(None, map(hole_of, player.broken))})
+        # A known bug counts once for a run, however many invariants it has violated there.
+        causes = {self.tolerance.hole_of(name, player.history.holes) for name in player.broken}
+        tally.holes.update(hole for hole in causes if hole)
 
     def sample(self, seeds: range, deadline: float | None) -> "Sample":
         """Return the request to play some seeds."""
@@ -158,9 +169,11 @@ class ClusterSampler:
         """Return a short script that breaks one of the invariants that a finished run breaks."""
         broken = self.new_violations(failed)
         new_player = partial(self.new_player, seed)
-        shrinker = ScriptShrinker(
-            failed, new_player, lambda it: bool(self.new_violations(it) & broken)
-        )
+
+        def still_fails(variant: Player) -> bool:
+            return bool(self.new_violations(variant) & broken)
+
+        shrinker = ScriptShrinker(failed, new_player, still_fails)
         call_model_function(f"shrinking the run of seed {seed}", shrinker.shrink)
         return script_of(shrinker.smallest)
 
@@ -175,7 +188,7 @@ class TargetSampler:
         """Play a seed's run, and add it to a tally. Raises ModelError if a role misbehaves."""
         run = play_seed(seed, self.roles)
         tally.runs += 1
-        tally.acts += sum(isinstance(each.action, Ask) for each in run.player.played)
+        tally.acts += sum(isinstance(played.action, Ask) for played in run.player.played)
         tally.steps += len(run.player.played)
         tally.races.update(run.player.races.reached)
         tally.served += run.was_due
@@ -220,7 +233,8 @@ class Sample:
         sampler, tally = self.sampler, Tally()
         with collector_paused():
             for seed in self.seeds:
-                if REQUEST.is_made or time.time() > (self.deadline or float("inf")):
+                is_interrupted = REQUEST.is_made
+                if is_interrupted or time.time() > (self.deadline or float("inf")):
                     break
                 sampler.count_run(seed, tally)
                 if tally.failing is not None:

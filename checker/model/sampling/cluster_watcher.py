@@ -26,7 +26,8 @@ from malachi_model.checker.model.sampling.arguments import draw_positions
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy, Result
 from malachi_model.checker.model.sampling.dice import Dice
-from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.drawing import Drawer
+from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
 from malachi_model.checker.model.sampling.player import Begun, Player, play_as
 from malachi_model.checker.support.differences import Names, differences, shown
@@ -38,6 +39,7 @@ STEPS_BACK = (0, 0, 0, 1, 2, 4, 8)
 MOST_LINES = 4
 """The most differences that are shown of one step."""
 WIDTH = 160
+"""The most characters of one difference. A whole state would fill the screen."""
 NAMES: Names = {RangeId: range_name, SegmentId: segment_name}
 
 
@@ -49,9 +51,18 @@ class History(NamedTuple):
     """Whether the edit has mattered in it, or in a run that it has left."""
 
 
+class DifferingStep(NamedTuple):
+    """A step, with its results on the recorded rules and on the edited ones."""
+
+    step: Begun
+    before: Result
+    after: Result
+
+
 class ClusterWatcher:
     """Plays runs of the cluster, and compares each step with the recorded rules."""
 
+    # Only the target protocol has these two kinds of trials.
     arranged_runs = 0
     follow_ups = 0
 
@@ -61,16 +72,18 @@ class ClusterWatcher:
         self._recorded = ClusterCopy(edit.recorded, sampler.repairs)
         self._known_holes = {hole.name for hole in open_holes(sampler.repairs)}
         self._has_hidden_effects = bool(edit.declarations())
+        """Whether the edit may change a run although no compared step differs."""
 
     def watch(self, trial: Trial) -> Observation:
         """Play a trial, and compare its steps after the last turn on both versions of the rules.
 
         Raises ModelError if a rule raises.
         """
-        player, passed = self._play(trial), self._edit.taken
+        player = self._play(trial)
+        passed = self._edit.taken  # the probes add their names to this set whenever they run
         taken: set[str] = set()
         places: dict[Hashable, Place] = {}
-        differing: list[tuple[Begun, Result, Result]] = []
+        differing: list[DifferingStep] = []
         for step in player.begun or ():
             passed.clear()
             after = self._current.result_of(player.setup, step)
@@ -81,22 +94,25 @@ class ClusterWatcher:
             taken |= passed
             differs = before != after or bool(after.error)  # two errors are no agreement
             if differs:
-                differing.append((step, before, after))
+                differing.append(DifferingStep(step, before, after))
             if differs or passed:
                 place = _place_after(player, step, frozenset(passed), differs=differs)
                 places.setdefault((place.kind, place.context, differs), place)
-        # Another state says more to a reader than another message.
-        differing.sort(key=lambda each: each[1].parts == each[2].parts)
+        # A changed state says more to a reader than a changed message, so those steps come first.
+        differing.sort(key=lambda found: found.before.parts == found.after.parts)
         difference = _difference(player, *differing[0]) if differing else None
         has_differed = difference is not None or (trial.history or History()).has_differed
-        history = History(tuple(each.step for each in player.played), has_differed)
-        if has_differed or self._has_hidden_effects:
-            is_broken = bool(self._sampler.new_violations(player))
-        else:
-            # The recorded rules have this very run, so a hole that is open in it is believed. The
-            # list of what each hole can break is not complete, and must not fail a refactoring.
-            is_broken = bool(player.broken) and self._known_holes.isdisjoint(player.history.holes)
+        history = History(tuple(played.step for played in player.played), has_differed)
+        is_broken = self._is_failure(player, has_differed=has_differed)
         return Observation(is_broken, taken, [*places.values()], difference, history)
+
+    def _is_failure(self, player: Player, *, has_differed: bool) -> bool:
+        """Return whether a finished run has a violation that no known bug explains."""
+        if has_differed or self._has_hidden_effects:
+            return bool(self._sampler.new_violations(player))
+        # The recorded rules have this very run, so any known bug that it triggers excuses it. Our
+        # list of what each bug can violate is incomplete, and that must not fail a refactoring.
+        return bool(player.broken) and self._known_holes.isdisjoint(player.history.holes)
 
     def shrink_trial(self, trial: Trial) -> Script:
         """Return a short script that breaks one of the invariants that a trial breaks."""
@@ -134,10 +150,11 @@ def _turn(trial: Trial, player: Player) -> None:
 
 def _act_of(player: Player, step: Begun) -> Task:
     """Return the first task of the act to which a step belongs, such as a message's produce."""
+    # The acts of the audit come after all played steps, and each is a single task.
     if step.earlier == len(player.played):
         return step.task
     number = player.played[step.earlier].step.act
-    first = next(each.step for each in player.played if each.step.act == number)
+    first = next(played.step for played in player.played if played.step.act == number)
     return parse_task(first.line, is_atomic=False)
 
 
@@ -146,7 +163,8 @@ def _place_after(player: Player, step: Begun, probes: frozenset[str], *, differs
     act = _act_of(player, step).name
     context = act, bool(step.task.fault), player.script.replicas
     at = min(step.earlier + 1, len(player.played))
-    return Place(probes or step.task.name, context, at, (act,), differs)
+    # An edit without probes, such as that of a constant, is told apart by the code that ran.
+    return Place(probes or step.task.name, context, at, lead=(act,), differs=differs)
 
 
 def _difference(player: Player, step: Begun, before: Result, after: Result) -> Difference:
@@ -188,7 +206,7 @@ def _story_of(result: Result) -> str:
     """Return the phrases that describe a step, or the reason why it could not run."""
     if result.error:
         return f"these rules cannot run the step ({result.error})"
-    return "; ".join(each for each in result.facts if isinstance(each, str)) or "nothing to report"
+    return "; ".join(fact for fact in result.facts if isinstance(fact, str)) or "nothing to report"
 
 
 def _cut(line: str) -> str:

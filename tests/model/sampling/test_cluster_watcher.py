@@ -10,7 +10,8 @@ from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.arguments import draw_positions
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy
 from malachi_model.checker.model.sampling.dice import Dice
-from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.drawing import Drawer
+from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.near_edit import Trial, Turn
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.shrinking import script_of

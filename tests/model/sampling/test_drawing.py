@@ -15,7 +15,8 @@ from malachi_model.checker.model.defects.refreshing import serve_unknown_end
 from malachi_model.checker.model.sampling.arguments import is_offered, with_drawn_arguments
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.dice import Dice
-from malachi_model.checker.model.sampling.drawing import Drawer, draw_cluster
+from malachi_model.checker.model.sampling.drawing import Drawer
+from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.naming import name_of_run, parse_run, settings_named
 from malachi_model.reference import coordinating, rolling
