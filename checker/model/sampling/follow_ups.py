@@ -5,8 +5,8 @@ harm needs two more things to happen before the next message arrives. For exampl
 coordinator seals an empty segment without fencing it. That loses a record only if the `RecordSeal`
 is late, and a producer writes meanwhile. So a follow-up goes through these stages:
 
-1. It chooses a fate for the step's messages, and another for the older ones that are in flight.
-   Each message is delivered, held back or lost. Some kinds of later messages get a bad fate too.
+1. `message_fates` decides which of the step's messages, and which of the older ones in flight, are
+   delivered, held back or lost. Some kinds of later messages get a bad fate too.
 2. A few events happen: requests, ticks, and faults at the step's node, at the receivers of its
    messages, or at any other node.
 3. The held messages arrive, and perhaps some more events happen.
@@ -21,16 +21,13 @@ A follow-up is only a few events long, so that each combination of them is likel
 kind of message and no rule is named here: a new design gets the same trouble as the reference.
 """
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from enum import Enum, auto
 from itertools import combinations, count
 
 from malachi_model.checker.model.network.playing.rounds import ROUND_MS
 from malachi_model.checker.model.network.playing.service import Serve, Service
 from malachi_model.checker.model.network.playing.workload import KINDS
 from malachi_model.checker.model.network.random.mixes import Dice, Mix, kinds_for
-from malachi_model.checker.model.network.random.traffic import LONGEST_FLOW
 from malachi_model.checker.model.network.random.victims import Victims
 from malachi_model.checker.model.network.simulator.actions import (
     Action,
@@ -39,13 +36,13 @@ from malachi_model.checker.model.network.simulator.actions import (
     Drop,
     Elapse,
     Fire,
-    MessageId,
     Restart,
     SetClock,
     Stop,
 )
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer
 from malachi_model.checker.model.sampling.edit_sizes import Sizes
+from malachi_model.checker.model.sampling.message_fates import Fate, MessageFates
 from malachi_model.checker.model.sampling.stale_news import draw_stale_news, once_more
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target.messages import Operation, Roll
@@ -53,52 +50,38 @@ from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.commands import MergeRanges, SplitRange
 from malachi_model.spec.vocabulary import Broker
 
+# Each value below has beside it what it balances, but the exact numbers are guesses, and are not
+# derived from anything. An entry that is listed twice in a tuple is chosen twice as often.
 
-class Fate(Enum):
-    """What becomes of a message."""
-
-    DELIVERED = auto()
-    HELD = auto()
-    LOST = auto()
-
-
-# The weights of the three fates, in the order of `Fate`.
-FATES_OF_THE_STEP = (3, 5, 2)  # a held message meets the most states that its sender has not seen
-# Half of the time the older messages arrive, so that the rest of the cluster makes progress.
-FATES_OF_OLDER = (2, 1, 1)
-
-SPLIT_FATES = 0.25  # each message of the step gets its own fate, so that replicas come to differ
-SAME_FATE_AT_EVERY_NODE = 0.6
-TROUBLE_FOR_A_RARE_KIND = 0.3
-TROUBLE_FOR_A_COMMON_KIND = 0.06  # if every view were lost, nothing else would happen
-COMMON = 0.04
-"""A kind of message is common if it has more than this share of the messages so far."""
-TROUBLE_AT_ONE_RECEIVER = 0.35
-EVENTS_BEFORE_RELEASE = (1, 1, 2, 2, 3)
-EVENTS_AFTER_RELEASE = (0, 0, 1, 1, 2)
-STALLED_REQUEST = 0.35  # the next events then meet a request that is half done
-MOST_PHASES = 8  # a produce that opens a segment has about so many kinds of messages
-WRITE_TO_NEW_SEGMENTS = 0.3  # much shows only when a segment is sealed, or the next is placed
-RELEASE_IN_REVERSE = 0.5
-AT_THE_SAME_FRONTEND = 0.6  # the step may have left something there that misleads the next request
-AT_AN_UNLISTED_DISK = 0.15
-FALSE_SUSPICION = 0.25
-USUAL_TICKS = (1, 1, 2, 3, 4, 6)
-USUAL_SERIES = (2, 3, 5)
-COUNT_FROM_THE_EDIT = 0.6
-OUTAGES = (10, 16, 30)  # in ticks: long enough for each retry of each source to fail
-LONGEST_JUMP_MS = 1 << 40
-HEALTH_CHECKS = 5
+# The course of a follow-up.
+EVENTS_BEFORE_RELEASE = (1, 1, 2, 2, 3)  # few, so that each combination of them comes up
+EVENTS_AFTER_RELEASE = (0, 0, 1, 1, 2)  # often none, since they could repair the harm unseen
 LIVENESS_PHASE = 0.6  # it takes twice as long as all the rest, and safety does not need it
 REQUESTS_AFTER_HEALING = 0.5  # some harm shows only in that no write succeeds any more
 FORGET_REQUESTS = 0.5  # a frontend that still waits would close a segment for a stuck coordinator
+
+# Requests.
+STALLED_REQUEST = 0.35  # the next events then meet a request that is half done
+WRITE_TO_NEW_SEGMENTS = 0.3  # much shows only when a segment is sealed, or the next is placed
+AT_THE_SAME_FRONTEND = 0.6  # the step may have left something there that misleads the next request
+USUAL_SERIES = (2, 3, 5)  # how many similar requests come in a row; a long series is expensive
+COUNT_FROM_THE_EDIT = 0.6  # a number in the edit may limit the requests or the ticks in a row
+
+# Timers and faults.
+USUAL_TICKS = (1, 1, 2, 3, 4, 6)  # from one retry to the several steps of a failover
+OUTAGES = (10, 16, 30)  # in ticks: long enough for each retry of each source to fail
+FALSE_SUSPICION = 0.25  # it starts a failover while the old primary still works
+LONGEST_USUAL_JUMP_MS = 200  # a little more than the limits of age that runs draw
+LONGEST_JUMP_MS = 1 << 40  # about 35 years; a larger number in an edit is hardly a duration
+AT_AN_UNLISTED_DISK = 0.15  # rare, because a correct design does not depend on such a disk
+HEALTH_CHECKS = 5  # enough for a little healing; a cluster that needs more is left as it is
 
 
 class FollowUp:
     """Draws one follow-up of the last step that a player has taken, and plays it.
 
-    That step ran edited code, and is called *the step* below. Its *novel* messages are those that
-    the recorded roles would not have sent. The follow-up *aims* at them: they get the worst fates.
+    That step ran edited code, and is called *the step* below. The follow-up *aims* at the step's
+    messages, above all at those that the unedited roles would not have sent: they get bad fates.
     """
 
     def __init__(self, dice: Dice, player: ComparingPlayer, mix: Mix, sizes: Sizes) -> None:
@@ -106,18 +89,11 @@ class FollowUp:
         self.network, self.layout = player.network, player.network.layout
         self.workload = mix.workload(dice, player.truth)
         self.victims = Victims(dice, player, mix)
-        self.script: list[Action | Serve] = []
-        """What was drawn, after the steps that the player had taken before."""
         self._step = player.played[-1]
-        self._aimed = self._messages_of_the_step()
-        self._aimed_fate = self._draw_fate(FATES_OF_THE_STEP)
-        self._aims_at_every_node = dice.chance(SAME_FATE_AT_EVERY_NODE)
         self._cause = self._operation_of_the_step()
-        self._moving: list[MessageId] = []
-        self._held: list[MessageId] = []
-        self._sent = Counter(message_id.kind for message_id in self.network.sent)
-        self._troubles: dict[str, tuple[Fate, Address | None]] = {}
-        """The fate of each kind of later message, and the one receiver to which it is limited."""
+        self._fates = MessageFates(dice, player)
+        self.script = self._fates.script
+        """What was drawn, after the steps that the player had taken before."""
 
     def play(self, undone: Sequence[Action]) -> None:
         """Play the four stages of the follow-up. Raises BreachError if an invariant is violated.
@@ -126,15 +102,15 @@ class FollowUp:
         empty.
         """
         dice = self.dice
-        self._choose_first_fates()
-        self._flow()
+        self._fates.choose_first_fates()
+        self._fates.flow()
         self._play_events(dice.choice(EVENTS_BEFORE_RELEASE))
         self._redo(undone)
-        self._release()
+        self._fates.release()
         if undone and not self.player.has_differed:
-            return  # The recorded roles would have done all the same, so there is no harm to find.
+            return  # The unedited roles would have done the same, so there is no harm to find.
         self._play_events(dice.choice(EVENTS_AFTER_RELEASE))
-        self._release()
+        self._fates.release()
         if dice.chance(LIVENESS_PHASE):
             self._demand_idle_healing()
         else:
@@ -167,125 +143,26 @@ class FollowUp:
         """Repeat the requests, ticks and faults among some steps. Their messages are new ones."""
         for action in undone:
             if isinstance(action, Ask):
-                self._do(Ask(self._next_request(), action.frontend, action.operation))
+                self._fates.do(Ask(self._next_request(), action.frontend, action.operation))
             elif not isinstance(action, Deliver | Drop) and self.network.is_possible(action):
-                self._do(action)
-            self._flow()
+                self._fates.do(action)
+            self._fates.flow()
 
-    # The fates of messages.
-
-    def _messages_of_the_step(self) -> Sequence[MessageId]:
-        """Return the step's novel messages, or all that it has sent if none is novel."""
-        compared = self.player.compared.get(len(self.player.played) - 1)
-        return (compared and compared.novel) or [sent.id for sent in self._step.sent]
-
-    def _draw_fate(self, weights: Sequence[int]) -> Fate:
-        """Draw a fate, with weights in the order of `Fate`."""
-        return self.dice.choices(list(Fate), weights)[0]
-
-    def _choose_first_fates(self) -> None:
-        """Give a fate to each message that is in flight when the follow-up begins."""
-        is_split, older = self.dice.chance(SPLIT_FATES), self._draw_fate(FATES_OF_OLDER)
-        siblings = {sent.id for sent in self._step.sent}
-        for message_id in [*self.network.in_flight]:
-            # The step's other messages arrive, so that its novel ones fall behind them.
-            if message_id not in self._aimed:
-                self._meet(message_id, Fate.DELIVERED if message_id in siblings else older)
-            elif is_split:
-                self._meet(message_id, self._draw_fate(FATES_OF_THE_STEP))
-            else:
-                self._meet(message_id, self._aimed_fate)
-
-    def _meet(self, message_id: MessageId, fate: Fate) -> None:
-        """Apply a fate: drop the message, hold it until `_release`, or queue it for `_flow`."""
-        if fate is Fate.LOST:
-            self._do(Drop(message_id))
-        else:
-            (self._held if fate is Fate.HELD else self._moving).append(message_id)
-
-    def _do(self, action: Action) -> None:
-        """Play an action, and let each message that it sends meet its fate."""
-        self.script.append(action)
-        played = self.player.do(action)
-        compared = self.player.compared.get(len(self.player.played) - 1)
-        for message_id, _ in played.sent:
-            is_aimed = compared is not None and compared.differs and self._is_like_aimed(message_id)
-            self._meet(message_id, self._aimed_fate if is_aimed else self._later_fate(message_id))
-
-    def _is_like_aimed(self, message_id: MessageId) -> bool:
-        """Whether a message of a later edited step shares the fate of the first step's messages.
-
-        The node may well send its message again, and that must not undo the first one's fate. If
-        every node has the same trouble, the edited code is retried until any budget is used up.
-        """
-        return any(
-            aimed.kind == message_id.kind
-            and (self._aims_at_every_node or aimed.sender == message_id.sender)
-            for aimed in self._aimed
-        )
-
-    def _later_fate(self, message_id: MessageId) -> Fate:
-        """Return the fate of a message that the follow-up does not aim at.
-
-        The fate is drawn once for each kind of message, so that a retry meets the same trouble.
-        """
-        dice, nodes, kind = self.dice, self.network.nodes, message_id.kind
-        if message_id.sender not in nodes or message_id.to not in nodes:
-            return Fate.DELIVERED  # to keep a request from its frontend would only waste an event
-        if kind not in self._troubles:
-            is_common = self._sent[kind] > COMMON * self._sent.total()
-            rate = TROUBLE_FOR_A_COMMON_KIND if is_common else TROUBLE_FOR_A_RARE_KIND
-            fate = dice.choice((Fate.HELD, Fate.LOST)) if dice.chance(rate) else Fate.DELIVERED
-            only = message_id.to if dice.chance(TROUBLE_AT_ONE_RECEIVER) else None
-            self._troubles[kind] = fate, only
-        fate, only = self._troubles[kind]
-        return fate if only in (None, message_id.to) else Fate.DELIVERED
-
-    def _flow(self) -> None:
-        """Deliver in any order all messages that are not held, and all that they cause."""
-        for _ in range(LONGEST_FLOW):
-            if not self._moving:
-                return
-            self._do(Deliver(self._moving.pop(self.dice.randrange(len(self._moving)))))
-
-    def _flow_part_way(self) -> None:
-        """Deliver messages until a drawn phase of a request would begin, and hold the rest."""
-        phases, seen = self.dice.randint(1, MOST_PHASES), set[str]()
-        for _ in range(LONGEST_FLOW):
-            if not self._moving:
-                return
-            # A phase is all messages of one kind, so the short phases are hit as often as the long.
-            seen.add(self._moving[0].kind)
-            if len(seen) > phases:
-                break
-            self._do(Deliver(self._moving.pop(0)))
-        self._held += self._moving
-        self._moving.clear()
-
-    def _release(self) -> None:
-        """Let the held messages arrive, each with all that it causes, and hold no further ones."""
-        self._aimed_fate = Fate.DELIVERED
-        for kind, (fate, _) in self._troubles.items():
-            if fate is Fate.HELD:
-                self._troubles[kind] = Fate.DELIVERED, None
-        held, self._held = self._held, []
-        for message_id in reversed(held) if self.dice.chance(RELEASE_IN_REVERSE) else held:
-            self._do(Deliver(message_id))
-            self._flow()
+    # Old messages.
 
     def _repeat(self) -> None:
         """Let the message that caused the step, or one that it sent, arrive once more."""
         cause = self._step.action
-        known = [*self._aimed, *([cause.id] if isinstance(cause, Deliver) else [])]
-        if among_nodes := [each for each in known if each.to in self.network.nodes]:
-            self._do(Deliver(self.dice.choice(among_nodes), is_old=True))
-            self._flow()
+        known = [*self._fates.aimed, *([cause.id] if isinstance(cause, Deliver) else [])]
+        if among_nodes := [message for message in known if message.to in self.network.nodes]:
+            self._fates.do(Deliver(self.dice.choice(among_nodes), is_old=True))
+            self._fates.flow()
 
     def _bring_stale_news(self) -> None:
         """Deliver old messages to a node again, and let it act on them at a tick."""
         node = self.dice.choice(self._involved() or self.layout.coordinators)
         for arrival in draw_stale_news(self.dice, self.player.played, node):
-            self._do(once_more(arrival))
+            self._fates.do(once_more(arrival))
         self._round([node], self._suspects())
 
     # Requests.
@@ -293,6 +170,7 @@ class FollowUp:
     def _next_request(self) -> RequestId:
         """Return the id for a new request, of a client that waits for no reply or of a new one."""
         calls = self.player.truth.calls
+        # The search begins either at the first client, or beyond all that have asked so far.
         for number in count(self.dice.choice((1, 1 + len(calls)))):
             request = self.player.next_request(f"p{number}")
             last = calls.get(request._replace(number=request.number - 1))
@@ -310,16 +188,19 @@ class FollowUp:
             wanted = self.workload.of_kind(wanted, request, dice.choice(self.mix.names))
         near = [node for node in self._involved() if node in self.layout.frontends]
         is_near = bool(near) and dice.chance(AT_THE_SAME_FRONTEND)
-        self._do(Ask(request, dice.choice(near if is_near else self.layout.frontends), wanted))
+        self._fates.do(
+            Ask(request, dice.choice(near if is_near else self.layout.frontends), wanted)
+        )
         if may_stall and dice.chance(STALLED_REQUEST):
-            self._flow_part_way()
+            self._fates.flow_part_way()
         else:
-            self._flow()
+            self._fates.flow()
 
     def _write(self) -> None:
         """Produce records, sometimes after rolling every active segment."""
         if self.dice.chance(WRITE_TO_NEW_SEGMENTS):
-            for segment in [each for each in self.player.truth.listed() if each.seal is None]:
+            active = [segment for segment in self.player.truth.listed() if segment.seal is None]
+            for segment in active:
                 self._ask(Roll(segment.id.range_id), may_stall=False)
         self._ask(self.dice.choice(("produce", "produce", "keys")))
 
@@ -342,20 +223,23 @@ class FollowUp:
             topic = self.player.truth.topic(name)
             blocks = topic.metadata.ranges
             active = [range_id for range_id in sorted(topic.logs) if topic.is_active(range_id)]
-            commands += [command(each) for each in active for command in (Roll, SplitRange)]
+            for range_id in active:
+                commands += [Roll(range_id), SplitRange(range_id)]
             pairs = combinations(active, 2)
             commands += [MergeRanges(a, b) for a, b in pairs if are_buddies(blocks[a], blocks[b])]
+        # Without an active range, a request about the topic itself may create one.
         self._ask(self.dice.choice(commands) if commands else "topic")
 
     def _operation_of_the_step(self) -> Operation | None:
         """Return the client's operation that the step serves, or else the latest operation."""
         truth, request = self.player.truth, getattr(self._step.message, "request", None)
         served = truth.calls.get(truth.origin_of(request)) if request else None
-        call = served or next(reversed([*truth.calls.values()]), None)
+        latest = next(reversed([*truth.calls.values()]), None)
+        call = served or latest
         return None if call is None else call.operation
 
     def _ask_again_after_a_change(self) -> None:
-        """Change the cluster, and repeat the step's request: what the step has kept is now old."""
+        """Change the cluster, and repeat the step's request, which may then meet outdated state."""
         changes = (
             self._fault,
             self._fault,
@@ -388,11 +272,11 @@ class FollowUp:
 
     def _round(self, nodes: Iterable[Address], suspects: frozenset[Broker]) -> None:
         """Let time pass, fire the timers of some nodes, and deliver the resulting messages."""
-        self._do(Elapse(ROUND_MS))
+        self._fates.do(Elapse(ROUND_MS))
         for node in nodes:
             if node not in self.network.stopped:
-                self._do(Fire(node, suspects))
-        self._flow()
+                self._fates.do(Fire(node, suspects))
+        self._fates.flow()
 
     def _control_plane(self) -> list[Address]:
         """Return one coordinator, the step's own if it has one, and the vnodes."""
@@ -409,7 +293,7 @@ class FollowUp:
 
     def _long_outage(self) -> None:
         """Lose the edited steps' messages for many rounds, in which the senders keep retrying."""
-        self._aimed_fate = Fate.LOST
+        self._fates.aimed_fate = Fate.LOST
         nodes = [*dict.fromkeys((*self._involved(), *self._control_plane()))]
         for _ in range(self.dice.choice(OUTAGES)):
             self._round(nodes, self._suspects())
@@ -417,9 +301,10 @@ class FollowUp:
     def _move_a_clock(self) -> None:
         """Let time pass, or set the clock of a node forward or back."""
         dice = self.dice
-        jump = self.sizes.near(dice, LONGEST_JUMP_MS, ROUND_MS) or dice.randint(ROUND_MS, 200)
+        near_the_edit = self.sizes.near(dice, LONGEST_JUMP_MS, ROUND_MS)
+        jump = near_the_edit or dice.randint(ROUND_MS, LONGEST_USUAL_JUMP_MS)
         node = self._victim()
-        self._do(dice.choice((Elapse(jump), SetClock(node, jump), SetClock(node, -jump))))
+        self._fates.do(dice.choice((Elapse(jump), SetClock(node, jump), SetClock(node, -jump))))
         self._round([node], self._suspects())
 
     # Faults.
@@ -428,7 +313,7 @@ class FollowUp:
         """Return the step's node, the sender of its event, and the receivers of its messages."""
         cause = self._step.action
         sender = cause.id.sender if isinstance(cause, Deliver) else None
-        named = (self._step.node, sender, *(message_id.to for message_id in self._aimed))
+        named = (self._step.node, sender, *(message_id.to for message_id in self._fates.aimed))
         return [node for node in dict.fromkeys(named) if node and node in self.network.nodes]
 
     def _one_of(self, nodes: Sequence[Address]) -> Address:
@@ -445,7 +330,8 @@ class FollowUp:
         if unlisted and dice.chance(AT_AN_UNLISTED_DISK):
             return dice.choice(unlisted)
         anywhere = self.victims.broker()
-        own, involved = self._step.node or anywhere, dice.choice(self._involved() or [anywhere])
+        own = self._step.node or anywhere
+        involved = dice.choice(self._involved() or [anywhere])
         return dice.choice((own, involved, anywhere, anywhere))
 
     def _fault(self, node: Address | None = None) -> None:
@@ -456,12 +342,13 @@ class FollowUp:
         node, victims = node or self._victim(), self.victims
         fault: Action | None = None
         if node in self.layout.brokers:
+            # The last choice is no loss, so that brokers get plain restarts too.
             losses = (victims.lost_disk, victims.damage, victims.death, lambda _broker: None)
             fault = self.dice.choice(losses)(Broker(node))
         fault = fault or Restart(node)
         if self.network.is_possible(fault):
-            self._do(fault)
-            self._flow()
+            self._fates.do(fault)
+            self._fates.flow()
 
     def _fault_and_ticks(self) -> None:
         """Let the control plane begin to deal with a fault, while the messages have their fates."""
@@ -488,15 +375,15 @@ class FollowUp:
         dice, network, layout = self.dice, self.network, self.layout
         self.player.stop_comparing()
         for node in sorted(network.stopped - network.dead):
-            self._do(Restart(node))
+            self._fates.do(Restart(node))
         kept = self._one_of(layout.coordinators)
         for node in layout.coordinators:
             if node != kept and network.stopped.isdisjoint((node, kept)):
-                self._do(Stop(node))
+                self._fates.do(Stop(node))
         if dice.chance(FORGET_REQUESTS):
             for node in layout.frontends:
                 if node != self._step.node and node not in network.stopped:
-                    self._do(Restart(node))
+                    self._fates.do(Restart(node))
         plan = Serve(
             dice.getrandbits(32),
             self.mix.names,
