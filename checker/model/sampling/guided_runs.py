@@ -24,7 +24,7 @@ from malachi_model.checker.model.network.playing.forks import forked
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.role_errors import playing
 from malachi_model.checker.model.network.playing.service import Serve
-from malachi_model.checker.model.network.random.episodes import Episodes
+from malachi_model.checker.model.network.random.episode_runs import EpisodeRun
 from malachi_model.checker.model.network.random.mixes import FOCUSES, Dice, Mix, draw_mix
 from malachi_model.checker.model.network.random.random_runs import (
     Run,
@@ -39,9 +39,10 @@ from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
 from malachi_model.checker.model.sampling.follow_ups import FollowUp
 from malachi_model.checker.model.sampling.near_edit import Trial
 
+# Each value has beside it what it balances, but the exact numbers are guesses.
 SAME_FOCUS = 0.67  # the requests and faults that have led to the edit are likely to meet its effect
 ROOMY_SEGMENTS = 0.3  # the other runs keep their short segments, which are sealed more often
-REQUESTS_BACK = (1, 1, 2, 3, 4)
+REQUESTS_BACK = (1, 1, 2, 3, 4)  # after a longer rewind, a run seldom meets the edit again
 LONGEST_REWIND = 200  # in steps, which each follow-up has to take again
 EVERY_MESSAGE_CHECKED = 0.06  # to check all guarantees triples the time of a run
 
@@ -64,6 +65,7 @@ class GuidedRuns:
 
     def play(self, trial: Trial, roles: Roles) -> list[GuidedRun]:
         """Play the runs of a trial, up to the first that violates an invariant."""
+        # Without a turn, a trial starts from nothing and replays no earlier run.
         if not trial.turns:
             if trial.arranged is None:
                 return [self._play_seed(trial.seed, roles)]
@@ -72,6 +74,7 @@ class GuidedRuns:
         layout, history = _unpacked(trial.history)
         actions = [*history[: turn.at], *turn.lead]
         dice = Dice(turn.seed)
+        # So many actions are replayed. A rewind leaves the last ones to the follow-ups.
         shared = _rewound(dice, actions) if trial.is_rewound else len(actions)
         # The steps before the place were compared in the run that this one leaves.
         player = ComparingPlayer(layout, self._versions, roles, start=shared - 1)
@@ -139,7 +142,7 @@ class GuidedRuns:
         return self._guided(dice, draw_mix(dice, focus, layout), layout)
 
     def _guided(self, dice: Dice, mix: Mix, layout: Layout) -> Mix:
-        """Return a mix that uses the edit's numbers, and may lose disks that no segment lists."""
+        """Return a mix that uses the edit's numbers, and may lose disks that hold no replica."""
         contents = SizedContents(dice, Sizes(self._numbers, layout))
         return replace(mix, contents=contents, loses_unlisted_disks=True)
 
@@ -151,15 +154,18 @@ def _rewound(dice: Dice, actions: Sequence[Action]) -> int:
     """
     recent = range(max(1, len(actions) - LONGEST_REWIND), len(actions))
     requests = [index for index in recent if isinstance(actions[index], Ask)]
-    return min(requests[-dice.choice(REQUESTS_BACK) :] or recent or [len(actions)])
+    undone = requests[-dice.choice(REQUESTS_BACK) :]
+    if undone:
+        return undone[0]
+    return recent[0] if recent else len(actions)
 
 
 def go_on(player: Player, actions: Sequence[Action], dice: Dice, mix: Mix) -> Run:
     """Play the beginning of a run, and draw another end: more faults, and a liveness phase."""
-    episodes = Episodes(dice, player, mix)
+    drawer = EpisodeRun(dice, player, mix)
     with playing(player, "a run that goes on from an edited step"):
-        episodes.go_on(actions)
-    return Run(player, tuple(episodes.script), episodes.was_due)
+        drawer.go_on(actions)
+    return Run(player, tuple(drawer.script), drawer.was_due)
 
 
 @cache

@@ -1,6 +1,7 @@
 """The random runs of the target protocol. A seed decides everything, so a run can be repeated.
 
 Begin with `random_runs`. For each seed, `mixes` draws a cluster and the kinds of faults, and then
-one of two generators chooses the actions: `drawing` takes one step at a time, and `episodes` plays
-longer stories, such as an outage under load. `simplifying` makes a failing run easy to read.
+one of two generators chooses the actions: `drawing` takes one step at a time, and `episode_runs`
+plays longer stories, the `episodes`, such as an outage under load. `simplifying` makes a failing
+run easy to read.
 """

@@ -19,7 +19,7 @@ from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.role_errors import playing
 from malachi_model.checker.model.network.playing.service import Serve, Service
 from malachi_model.checker.model.network.random.drawing import Drawer
-from malachi_model.checker.model.network.random.episodes import Episodes
+from malachi_model.checker.model.network.random.episode_runs import EpisodeRun
 from malachi_model.checker.model.network.random.mixes import (
     FOCUSES,
     NAMES,
@@ -42,7 +42,10 @@ MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops after it has played this many steps, which take some seconds."""
 
 SHARE_OF_FINE_RUNS = 0.35
-"""The share of runs that are drawn one message at a time. The others are drawn by `Episodes`."""
+"""The share of runs that are drawn one message at a time. The others consist of episodes.
+
+The first find short races, and the others build long histories. The exact share is a guess.
+"""
 
 Line = tuple[Action | Serve, Message | None]
 """A line of a script, with the message that it delivered or lost in the original run."""
@@ -89,10 +92,10 @@ def draw_run(seed: int, revision: int = LATEST) -> tuple[Dice, Layout, Mix]:
     return dice, layout, draw_mix(dice, focus, layout)
 
 
-def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | Episodes:
-    """Return what draws and plays the steps of a run."""
+def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | EpisodeRun:
+    """Choose the generator of a run's steps: one message at a time, or in episodes."""
     is_fine = dice.chance(SHARE_OF_FINE_RUNS)
-    return Drawer(dice, player, mix, cuts_links=True) if is_fine else Episodes(dice, player, mix)
+    return Drawer(dice, player, mix, cuts_links=True) if is_fine else EpisodeRun(dice, player, mix)
 
 
 def serve_after(
@@ -106,7 +109,8 @@ def serve_after(
 def with_messages_judged(run: Run) -> Run:
     """Return a run up to the first message that breaks its guarantee, or else as it is.
 
-    Such a message is no harm: it shows that the proof does not fit these roles. A run that has
+    A message's *guarantee* is what the proof assumes to be true whenever that message is sent. A
+    false one harms no client, but shows that the proof does not fit these roles. A run that has
     already violated an invariant stays as it is.
     """
     if run.broken:
@@ -116,7 +120,9 @@ def with_messages_judged(run: Run) -> Run:
     with playing(player, "the run whose messages are judged"):
         for played in run.player.played:
             player.do(played.action)
-    return Run(player, tuple(each.action for each in player.played)) if player.breaches else run
+    if not player.breaches:
+        return run
+    return Run(player, tuple(played.action for played in player.played))
 
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
@@ -139,6 +145,7 @@ def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
                 break
         else:
             return Run(player, tuple(taken), was_due)
+    # The script has ended early: at a violation, which `playing` catches, or at an impossible line.
     if not player.breaches:
         raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
     return Run(player, tuple(taken), was_due)
@@ -150,9 +157,9 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     It removes ever smaller stretches of the script. For a violation of liveness, a phase without
     faults stays one line, since the phase would fail for any missing delivery alone.
     """
-    service = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
-    lines: list[Line] = [(each.action, each.message) for each in failed.player.played]
-    if failed.broken & service:
+    liveness = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
+    lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
+    if failed.broken & liveness:
         lines = failed.lines()
     best, budget = failed, MOST_SHRINKING_STEPS
 
@@ -191,6 +198,7 @@ def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> Non
             continue
         action: Action | None = line
         if isinstance(line, Deliver | Drop):
+            # A duplicate may be of any message that was ever sent.
             is_old = isinstance(line, Deliver) and line.is_old
             among = player.network.sent if is_old else player.network.in_flight
             found = _most_like(among, line.id, message)
@@ -209,10 +217,11 @@ def _most_like(
     preferred, and otherwise the latest one is taken.
     """
     request = getattr(message, "request", None)
+    route = wanted.sender, wanted.to, wanted.kind
     alike = [
         message_id
         for message_id, other in among.items()
-        if message_id[:3] == wanted[:3]  # the sender, the receiver and the kind
+        if (message_id.sender, message_id.to, message_id.kind) == route
         and getattr(other, "request", None) == request
     ]
     if not alike and request is not None:
@@ -224,7 +233,9 @@ def _most_like(
             and _segment_in(other) != _segment_in(message)
         ]
     same = [message_id for message_id in alike if among[message_id] == message]
-    return next(iter(same or alike[-1:]), None)
+    if same:
+        return same[0]
+    return alike[-1] if alike else None
 
 
 def _segment_in(message: Message | None) -> object:
