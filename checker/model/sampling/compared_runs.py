@@ -29,7 +29,10 @@ from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit
 
 MOST_OF_A_KIND = 40
-"""How many novel messages of one kind have their guarantees checked in a run."""
+"""How many novel messages of one kind have their guarantees checked in a run.
+
+The limit saves time if an edit changes a frequent message, such as every view.
+"""
 
 
 class Compared(NamedTuple):
@@ -59,7 +62,7 @@ class Versions:
         """Take a step on both versions of its role. Return None if the edit has no part in it."""
         self.edit.taken.clear()
         current = result_of(self._current.step, node, event)
-        return self.beside_the_recorded(node, event, current) if self.may_differ() else None
+        return self.compare_with_recorded(node, event, current) if self.may_differ() else None
 
     def may_differ(self) -> bool:
         """Return whether the last step may have run edited code.
@@ -69,7 +72,7 @@ class Versions:
         """
         return bool(self.edit.taken) or not self.edit.is_all_probed
 
-    def beside_the_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
+    def compare_with_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
         """Take a step on the recorded role, and compare it with the edited role's result.
 
         Return None if that result, `current`, is the same and no probe was passed.
@@ -87,11 +90,13 @@ class ComparingPlayer(Player):
         super().__init__(layout, roles)
         self.versions = versions
         self.start: float = start
+        """The index of the first step to compare; infinite after `stop_comparing`."""
         self.compared: dict[int, Compared] = {}
         """The steps in which the edit had a part, by their indices."""
         self.edited_before: list[int] = []
         """The indices of the earlier steps in which the edit may have had a part."""
         self.false_guarantee: str | None = None
+        """How the first message that violates its guarantee does so, in words."""
         self.checks_every_message = False
         """Whether the messages that are not novel are checked too, once a step has differed."""
         self.has_differed = False
@@ -104,6 +109,7 @@ class ComparingPlayer(Player):
         try:
             played = super().do(action)
         except BreachError:
+            # The violating step is likely to be an edited one, so the report needs it too.
             self._watch(self.played[-1])
             raise
         self._watch(played)
@@ -129,22 +135,24 @@ class ComparingPlayer(Player):
         # Roles without probes do not say whether edited code has run.
         if versions.may_differ() or self.network.roles is not versions.probed:
             current = Stepped(step.after, tuple(step.sends))
-            if found := versions.beside_the_recorded(step.before, step.event, current):
+            if found := versions.compare_with_recorded(step.before, step.event, current):
                 self.compared[index] = self._with_messages(found, played)
         if self.checks_every_message and self.has_differed and self.false_guarantee is None:
             # An edit may also leave a wrong state, from which unedited code sends a false message.
-            any(map(self._is_false, played.sent))
+            for sent in played.sent:
+                if self._is_false(sent):
+                    break
 
     def _with_messages(self, found: Compared, played: Played) -> Compared:
         """Add a step's novel messages to its comparison, and check their guarantees."""
         if not found.differs:
             return found
         self.has_differed = True
-        known = () if found.recorded is None else found.recorded.sends
-        novel = [sent for sent in played.sent if (sent.id.to, sent.message) not in known]
+        recorded = () if found.recorded is None else found.recorded.sends
+        novel = [sent for sent in played.sent if (sent.id.to, sent.message) not in recorded]
         self._checked.update(sent.id.kind for sent in novel)
-        due = (sent for sent in novel if self._checked[sent.id.kind] <= MOST_OF_A_KIND)
-        is_suspect = any(map(self._is_false, due))
+        to_check = (sent for sent in novel if self._checked[sent.id.kind] <= MOST_OF_A_KIND)
+        is_suspect = any(map(self._is_false, to_check))
         return found._replace(novel=tuple(sent.id for sent in novel), is_suspect=is_suspect)
 
     def _follow_history(self, played: Played) -> None:
@@ -181,4 +189,5 @@ def affected_roles(edit: RuleEdit) -> set[str]:
 
 def _roles_in(rules: RuleCopy) -> Roles:
     """Return the step functions of the four roles in one version of the rules."""
-    return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})
+    imported = {role.name: getattr(Roles(), role.name) for role in fields(Roles)}
+    return Roles(**{name: rules.counterpart(step) for name, step in imported.items()})

@@ -21,25 +21,33 @@ from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.vocabulary import Record
 
+# These limits keep a run's time and memory small. The exact values are guesses, and an edit's limit
+# beyond them is not reached.
 SMALLEST_RECORD = 40
+"""About the bytes of an ordinary record. Padding cannot make one smaller."""
 LARGEST_RECORD = 5 << 20
+"""Just above the common limits of 1 MiB and 4 MiB."""
 MOST_PADDING = 12 << 20
 """The bytes by which all records of one run are made larger. Runs are kept for later ones."""
 LONGEST_BATCH = 2_100
+"""The most records of a batch or a page: just above the common limits up to 2,048."""
 LONGEST_SERIES = 300
 """The most requests or ticks in a row."""
 CHEAP_COUNT = 30
 """A larger count is drawn less often, so that each number gets about the same time."""
 
 LARGE_RECORDS = (0, 0.05, 0.3, 1)  # each run has one of these shares: a single one may be the harm
-LONG_BATCHES = (0, 0.1, 0.4)
-PAGES_AT_A_LIMIT = 0.3
+LONG_BATCHES = (0, 0.1, 0.4)  # likewise; at most 0.4, since each long batch slows all later steps
+PAGES_AT_A_LIMIT = 0.3  # the others keep their usual sizes, which end within a segment
+RECORDS_TO_A_LIMIT = (1, 1, 2, 3)  # several records may pass a limit of bytes together
+ROOM_IN_SEGMENTS = 4  # a roomy segment takes so many times as many records as the largest number
 
 
 class Sizes:
     """The numbers of an edit, with the values that one cluster has for the edit's new settings."""
 
     def __init__(self, numbers: Iterable[int], layout: Layout) -> None:
+        # `type` leaves out the flags, which `isinstance` would take for integers.
         drawn = (value for value in new_settings(layout.settings).values() if type(value) is int)
         self.numbers = sorted({*numbers, *(value for value in drawn if value > 1)})
 
@@ -64,7 +72,7 @@ class Sizes:
 
     def roomy(self, layout: Layout) -> Layout:
         """Return a cluster whose segments can grow well past each of the numbers."""
-        needed = 4 * SMALLEST_RECORD * max(self.numbers, default=0)
+        needed = ROOM_IN_SEGMENTS * SMALLEST_RECORD * max(self.numbers, default=0)
         most = max(layout.settings.segment_max_bytes, needed)
         return replace(layout, settings=replace(layout.settings, segment_max_bytes=most))
 
@@ -76,7 +84,7 @@ class SizedContents(Contents):
         self._sizes = sizes
         self._large_records = dice.choice(LARGE_RECORDS)
         self._long_batches = dice.choice(LONG_BATCHES)
-        self._records_to_a_limit = dice.choice((1, 1, 2, 3))
+        self._records_to_a_limit = dice.choice(RECORDS_TO_A_LIMIT)
         """A limit of bytes may also be passed by several records, none of which is too large."""
         self._padding = 0
 
@@ -95,7 +103,8 @@ class SizedContents(Contents):
     def batch_length(self, dice: Random, usual: Sequence[int], /) -> int:
         """Draw how many records a batch has."""
         is_long = dice.random() < self._long_batches
-        return (self._sizes.count(dice, LONGEST_BATCH) if is_long else None) or dice.choice(usual)
+        near_a_number = self._sizes.count(dice, LONGEST_BATCH) if is_long else None
+        return near_a_number or dice.choice(usual)
 
     def page_size(self, dice: Random) -> int:
         """Draw the most records that a consumer asks for."""

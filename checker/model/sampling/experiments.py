@@ -51,7 +51,7 @@ class Excused(NamedTuple):
 
 def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
     """Return the violations of a finished run that known bugs excuse, or None if there are none."""
-    by_harm = {each: tolerance.holes_of(each, player.history.holes) for each in player.broken}
+    by_harm = {name: tolerance.holes_of(name, player.history.holes) for name in player.broken}
     harms = frozenset(name for name, holes in by_harm.items() if holes)
     if not (harms or player.doubted):
         return None
@@ -70,6 +70,7 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     # The recorded rules could not play this run to its end, so the replay tells nothing.
     if before is None or before.broken or not before.is_same_run:
         return _surviving_the_repairs(excused)
+    # The recorded rules have played the same run without harm, so the edit is the suspect.
     if not (new := excused.harms | (excused.doubted - before.doubted)):
         return frozenset()
     # The recorded rules pass, but perhaps only because no read happened to show the harm.
@@ -86,14 +87,19 @@ def _with_more_reads(script: Script) -> Script:
     Where a page ends is a free choice. So the recorded rules may read past the offset at which a
     hole does its harm, and the edited rules begin a read just there.
     """
-    steps, longer = [*map(parse_step, script.steps)], []
-    numbers = count(max((each.act for each in steps), default=0) + 1)
+    steps = [parse_step(line) for line in script.steps]
+    free_numbers = count(max((step.act for step in steps), default=0) + 1)
+    longer = []
     for step in steps:
         longer.append(step)
-        if step.line and ACTS[(task := parse_task(step.line, is_atomic=False)).name].kind == "read":
+        if not step.line:
+            continue  # it only delivers a message
+        task = parse_task(step.line, is_atomic=False)
+        if ACTS[task.name].kind == "read":
+            # A line names the second topic, u, and leaves the first one out.
             topic = " u" if "u" in step.line.split() else ""
             line = f"a new consumer reads{topic} in pages of 1 through {task.front} at once"
-            longer.append(RunStep(next(numbers), line))
+            longer.append(RunStep(next(free_numbers), line))
     return replace(script, steps=tuple(map(str, longer)))
 
 
@@ -101,9 +107,13 @@ def unexcused_in(script: Script, rules: Rules, tolerance: Tolerance) -> frozense
     """Play a script with fixed steps, and return its wrongly excused invariants."""
     if not (tolerance.holes and are_rules_edited()):
         return frozenset()
-    # A broken rule ends the traced run. With `--without`, the run goes on as the other one does.
-    players = (replay_of(script, rules, is_traced=each).play() for each in (True, False))
-    return frozenset().union(*(wrongly_excused(excused_in(it, tolerance)) for it in players))
+    # A traced run ends as soon as the invariant of a single rule is violated. A user can turn that
+    # invariant off with `--without`, and the run then goes on as an untraced one. So both count.
+    wrong: frozenset[str] = frozenset()
+    for is_traced in (True, False):
+        player = replay_of(script, rules, is_traced=is_traced).play()
+        wrong |= wrongly_excused(excused_in(player, tolerance))
+    return wrong
 
 
 def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
@@ -114,7 +124,7 @@ def _surviving_the_repairs(excused: Excused) -> frozenset[str]:
     """
     repairs, holes, harms = excused.replay.repairs, excused.holes, excused.harms
     while harms:
-        needed = [repair for each in CAUSES if each.name in holes for repair in each.repairs]
+        needed = [repair for hole in CAUSES if hole.name in holes for repair in hole.repairs]
         if repairs.issuperset(needed):
             break
         repairs = frozenset(with_dependencies([*repairs, *needed]))

@@ -38,7 +38,7 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
     unexcused = unexcused_in(script, rules, tolerance)
     space.add_violations(partial(first_violation, script, rules, unexcused))
     tolerance = tolerance.not_tolerating(unexcused)
-    others = {each: all_invariants()[each] for each in sorted(laws_in_force(rules.repairs))}
+    others = {name: all_invariants()[name] for name in sorted(laws_in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)
 
 
@@ -64,8 +64,10 @@ def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
         before = player.surroundings.damaged
         player.play(parse_step(line))
         damaged, listed = player.surroundings.damaged, merged(player.control).segments
-        for segment_id in sorted({each for each, _ in damaged - before if each in listed}):
+        newly_damaged = {segment_id for segment_id, _ in damaged - before if segment_id in listed}
+        for segment_id in sorted(newly_damaged):
             replicas = listed[segment_id].replica_set
-            if 2 * sum((segment_id, each) in damaged for each in replicas) > len(replicas):
+            lost = sum((segment_id, broker) in damaged for broker in replicas)
+            if 2 * lost > len(replicas):
                 said = f"{line!r} damages most copies of {segment_name(segment_id)}"
                 yield line, f"{said}, so liveness is not required: set more `replicas`"

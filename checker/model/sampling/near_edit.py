@@ -23,14 +23,19 @@ not depend on time or on the number of workers.
 from collections import Counter
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
+from itertools import count
+from math import ceil
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 
+# The shares below balance finding new places against trying the known ones further. The exact
+# numbers are guesses. `python -m bench.guided_runs` helps to judge a change.
 ROUND = 50
-"""How many trials are chosen at once."""
+"""How many trials are chosen at once: enough to keep the workers busy, and few enough that a new
+place is soon used."""
 FRESH = 0.3
 """The share of the runs that begin with a new seed, once there is a place to go back to."""
 ARRANGED = 0.3
@@ -51,7 +56,7 @@ MOST_TURNS = 4
 AFTER_A_TURN = 200
 """About how many steps a run takes after its last turn. Those before it are played again."""
 KEPT = 4
-"""How many places are kept of one kind in one context."""
+"""How many places are kept of one kind in one context. Several bring several clusters."""
 
 
 class Turn(NamedTuple):
@@ -79,7 +84,7 @@ class Trial(NamedTuple):
     @property
     def cost(self) -> int:
         """How much of the budget the trial takes, in runs of the usual length."""
-        return -(-self.runs // FOLLOW_UPS_IN_A_RUN)
+        return ceil(self.runs / FOLLOW_UPS_IN_A_RUN)
 
     @property
     def runs(self) -> int:
@@ -148,7 +153,9 @@ class _Places:
         self._dice = dice
         self.kinds: dict[Hashable, dict[Hashable, list[tuple[Trial, Place]]]] = {}
         self._tries: Counter[Hashable] = Counter()
+        """How often each kind was drawn, and each pair of a kind and a context."""
         self._seeds: Counter[int] = Counter()
+        """How often a place in the run of each seed was drawn."""
 
     def add(self, trial: Trial, place: Place) -> None:
         """Keep a place, if it is among the `KEPT` cheapest of its kind and context.
@@ -175,10 +182,15 @@ class _Places:
         """Return a trial that continues from a place, mostly an early one that was seldom tried."""
         dice, tries = self._dice, self._tries
         # The kind is drawn first, so that a kind with many places gets no larger share.
-        (kind,) = dice.choices([*self.kinds], [1 / (1 + tries[it]) for it in self.kinds])
-        best = {context: min(kept, key=self._cost) for context, kept in self.kinds[kind].items()}
-        weights = [1 / (1 + tries[kind, context]) / self._cost(it) for context, it in best.items()]
-        ((trial, place),) = dice.choices([*best.values()], weights)
+        kinds = list(self.kinds)
+        (kind,) = dice.choices(kinds, [1 / (1 + tries[kind]) for kind in kinds])
+        # Each context is represented by its cheapest place.
+        candidates, weights = [], []
+        for context, kept in self.kinds[kind].items():
+            cheapest = min(kept, key=self._cost)
+            candidates.append(cheapest)
+            weights.append(1 / (1 + tries[kind, context]) / self._cost(cheapest))
+        ((trial, place),) = dice.choices(candidates, weights)
         tries.update([kind, (kind, place.context)])
         self._seeds[trial.seed] += 1
         turn = Turn(place.at, dice.getrandbits(32), place.lead)
@@ -207,10 +219,14 @@ class NearEdit:
     def __init__(self, watcher: Watcher, first_seed: int) -> None:
         self.watcher = watcher
         self.tally = EditTally()
-        self._next_seed = first_seed
+        self._seeds = count(first_seed)
         self._dice = Random(first_seed)  # noqa: S311 - it has to repeat
-        self._differing, self._others = _Places(self._dice), _Places(self._dice)
+        self._differing = _Places(self._dice)
+        """The places at which the edited code has given another result."""
+        self._others = _Places(self._dice)
+        """The places at which it has run, and has given the recorded result."""
         self._suspect = _Places(self._dice)
+        """The places at which it has sent a message that violates its guarantee."""
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
 
     def play_round(self, most: int, workers: int) -> None:
@@ -240,17 +256,16 @@ class NearEdit:
         """Draw a run: an arranged one, one that goes back to a place, or that of the next seed."""
         dice = self._dice
         if self._unplayed and dice.random() < ARRANGED:
-            self._next_seed += 1
-            return Trial(self._next_seed - 1, arranged=self._unplayed.pop())
+            return Trial(next(self._seeds), arranged=self._unplayed.pop())
         if dice.random() >= FRESH and (places := self._choose_places()).kinds:
+            # The trial that found the place may have been a series, but this one is drawn anew.
             trial = places.draw()._replace(follow_ups=0, is_rewound=False)
             if self.watcher.follow_ups and dice.random() < FOLLOWED_UP:
                 share = REWOUND_WITHOUT_DIFFERENCE if places is self._others else REWOUND
                 is_rewound = dice.random() < share
                 return trial._replace(follow_ups=self.watcher.follow_ups, is_rewound=is_rewound)
             return trial
-        self._next_seed += 1
-        return Trial(self._next_seed - 1)
+        return Trial(next(self._seeds))
 
     def _choose_places(self) -> _Places:
         """Draw the corpus for the next trial, favouring the places that are closest to harm.
@@ -277,8 +292,9 @@ class NearEdit:
         if seen.is_broken:
             tally.failing = trial
         elif len(trial.turns) < MOST_TURNS:
-            left = trial._replace(history=seen.history)
+            origin = trial._replace(history=seen.history)
             for place in seen.places:
-                (self._differing if place.differs else self._others).add(left, place)
+                corpus = self._differing if place.differs else self._others
+                corpus.add(origin, place)
                 if place.is_suspect:
-                    self._suspect.add(left, place)
+                    self._suspect.add(origin, place)

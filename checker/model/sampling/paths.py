@@ -42,7 +42,8 @@ def script_of_trace(script: Script, model: Model, trace: Trace) -> Script | None
 
 def transitions_of(model: Model, trace: Trace) -> Iterator[Transition]:
     """Yield each transition of a counterexample."""
-    steps, before = {each.name: each for each in model.steps}, trace.initial
+    steps = {step.name: step for step in model.steps}
+    before = trace.initial
     for move in trace.moves:
         yield steps[move.step], before, move.label
         before = move.parts
@@ -54,9 +55,15 @@ def script_of_path(script: Script, path: Iterable[Transition]) -> Script | None:
     Return None if the path is empty, is not of the cluster model, or cannot be written as steps.
     """
     path = list(path)
-    if not (path and isinstance(rule := path[0][0].rule, JudgedRule)):
+    if not path:
         return None
-    tasks = [(task, fault_at) for each in path for _, _, task, fault_at in tasks_in(*each)]
+    first_step, _, _ = path[0]
+    rule = first_step.rule
+    if not isinstance(rule, JudgedRule):
+        return None  # only the steps of the cluster model have such a rule
+    tasks = [
+        (task, fault_at) for transition in path for _, _, task, fault_at in tasks_in(*transition)
+    ]
     return script_of_tasks(script, rule.space.stepper.rules, tasks)
 
 
@@ -66,6 +73,7 @@ def script_of_tasks(script: Script, rules: Rules, tasks: Iterable[Doing]) -> Scr
     Each of its steps violates the same invariants as its task. Return None if steps cannot express
     the tasks, as when a fault hits the second of two similar messages of an atomic act.
     """
+    # Only the cluster's settings are kept: the steps take the place of the script's own acts.
     cluster = replace(script, first=(), together=(), last=Script().last, acts=0, anytime=())
     follower = _Follower(cluster, rules)
     steps, verdicts = [], []
@@ -105,7 +113,8 @@ class _Follower(Player):
         self.chances, self.fault_at = 0, fault_at
         self.play(step)
         faults = self.played[-1].step.faults
-        return step._replace(faults=tuple(each for each in faults if each not in self.scripted))
+        # `scripted` still holds the faults that the line asked for and that did not happen.
+        return step._replace(faults=tuple(fault for fault in faults if fault not in self.scripted))
 
     def _step_of(self, task: Task) -> RunStep | None:
         """Return the step for a task. Only the task that begins an act has `words`."""
@@ -117,16 +126,18 @@ class _Follower(Player):
         """Return the step that begins a new act, with the next free number."""
         said = LINE.fullmatch(task.words)
         assert said is not None, "an act has a script line"
-        line = said["act"] + " at once" * task.is_whole + (said["wrong"] or "")
+        atomic = " at once" if task.is_whole else ""
+        line = said["act"] + atomic + (said["wrong"] or "")
         faults = tuple(task.fault.split(" and ")) if task.fault else ()
-        return RunStep(self._acts + 1, line, 1, faults)
+        return RunStep(self._acts + 1, line, message=1, faults=faults)
 
     def _step_of_message(self, task: Task) -> RunStep | None:
         """Return the step that delivers a message, or None if no equal message is in flight."""
-        for at, each in enumerate(self.messages):
-            if self._as_in_a_search(each) == task:
-                place = sum(other.words == each.words for other in self.messages[: at + 1])
-                return parse_step(each.words)._replace(message=place)
+        for index, message in enumerate(self.messages):
+            if self._as_in_a_search(message) == task:
+                # A message's `words` name its act. A step adds its position within that act.
+                position = sum(other.words == message.words for other in self.messages[: index + 1])
+                return parse_step(message.words)._replace(message=position)
         return None
 
     def _as_in_a_search(self, message: Task) -> Task:
@@ -176,10 +187,10 @@ def _without_names_of_the_audit(run: Script) -> Script | None:
 
     A name keeps its length, which is a part of the record's size. None if no letter is left.
     """
-    names = (name for line in run.steps for it in PRODUCED.findall(line) for name in it.split())
-    used = {name[0] for name in names}
+    batches = [batch for line in run.steps for batch in PRODUCED.findall(line)]
+    used = {name[0] for batch in batches for name in batch.split()}
     taken = sorted(used.intersection(OF_THE_AUDIT))
-    free = [each for each in ascii_lowercase if each not in used and each not in OF_THE_AUDIT]
+    free = sorted(set(ascii_lowercase) - used - set(OF_THE_AUDIT))
     if len(free) < len(taken):
         return None
     letters = dict(zip(taken, free[len(free) - len(taken) :], strict=True))

@@ -58,13 +58,15 @@ def perform_step(cluster: Cluster, task: Task) -> list[str]:
     """Run a task, with all its messages if it is atomic. Return the faults that could have hit."""
     cluster.is_atomic, cluster.late, cluster.facts = task.is_whole, [], []
     cluster.scripted = task.fault.split(" and ") if task.fault else []
+    # Each task reports in `following` the messages that it sends, and in `possible` the faults.
     pending, chances = [task], []
     while pending:
         cluster.following, cluster.possible, cluster.has_failed = [], [], False
         cluster.perform(pending.pop())
         chances += cluster.possible
         # `pending` is a stack, so the messages are reversed to run in the order of their sending.
-        pending += cluster.following[::-1] if task.is_whole else ()
+        if task.is_whole:
+            pending += reversed(cluster.following)
     return chances
 
 
@@ -99,10 +101,12 @@ class Player(Cluster):
         self.unmet: dict[RunStep, tuple[str, ...]] = {}
         """The steps whose message or fault did not come about, with the faults that could have."""
         self._chances_met: list[str] = []
+        """The faults that could have hit the last step."""
         self.reached: set[str] = set()
         """The names of the acts and messages that ran, and the kinds of the faults that hit."""
         self._is_hit: Callable[[str], bool] | None = None
         self._drawn: list[str] = []
+        """The faults that were injected at random into the last step."""
 
     @property
     def current(self) -> str:
@@ -111,14 +115,15 @@ class Player(Cluster):
 
     def situation(self) -> Situation:
         """Return the current state, in the form from which acts compute their possible lines."""
-        seen = self.control, self.disks, self.surroundings, self.used
-        is_idle, callers = not self.messages, self.callers
         return Situation(
             self.setup,
-            *seen,
+            self.control,
+            self.disks,
+            self.surroundings,
+            self.used,
             is_random_run=True,
-            is_idle=is_idle,
-            callers=callers,
+            is_idle=not self.messages,
+            callers=self.callers,
             positions=self.positions,
         )
 
@@ -142,7 +147,8 @@ class Player(Cluster):
         # The step asked for a fault that had no chance to happen, or for a message not in flight.
         if self.scripted or task.name == nothing_arrives.__name__:
             self.unmet.setdefault(step, tuple(dict.fromkeys(self._chances_met)))
-        self.played.append(Played(step._replace(faults=(*step.faults, *self._drawn)), self.used))
+        with_all_faults = step._replace(faults=(*step.faults, *self._drawn))
+        self.played.append(Played(with_all_faults, self.used))
         if step.line:
             self.used = self.used.after(task, self.setup.frontends)
 
@@ -160,7 +166,10 @@ class Player(Cluster):
         while self.messages and not self.broken:
             self.play(parse_step(self.messages[0].words))
         self.is_audited = not self.broken
-        for line in tuple(audit_lines(self.situation())) if self.is_audited else ():
+        if self.broken:
+            return
+        # All lines are chosen first, because running one changes the state that they come from.
+        for line in tuple(audit_lines(self.situation())):
             self._running = f"the final audit: {line}"
             self.run_and_judge(parse_task(line, is_atomic=True))
             if self.broken:
@@ -186,7 +195,8 @@ class Player(Cluster):
         )
         observer.process_facts(self.facts)
         self.answers = observer.answers
-        broken = broken_invariants(observer.answers) | repair_verdicts(self.facts)[0]
+        broken_by_repairs, _ = repair_verdicts(self.facts)
+        broken = broken_invariants(observer.answers) | broken_by_repairs
         self.broken = broken.difference(self._without)
         return self.following + self.late
 
@@ -196,5 +206,6 @@ def play_as(who: str, player: Player, play: Callable[[], None]) -> None:
     try:
         call_model_function(who, play)
     except ModelError as error:
-        error.run = FailedRun(who, (*(str(it.step) for it in player.played), player.current))
+        finished = [str(played.step) for played in player.played]
+        error.run = FailedRun(who, (*finished, player.current))
         raise

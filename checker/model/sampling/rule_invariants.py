@@ -97,21 +97,24 @@ def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
     return {name: test for name, test in exempt.items() if name in laws_in_force(repairs)}
 
 
-def _is_refused_as_unrecovered(it: Subject) -> bool:
+def _is_refused_as_unrecovered(subject: Subject) -> bool:
     """Return whether a read was refused because the frontend has not yet recovered the range."""
-    return it.event.reply == MetadataUnavailable() and it.range_id in it.event.before.unrecovered
+    return (
+        subject.event.reply == MetadataUnavailable()
+        and subject.range_id in subject.event.before.unrecovered
+    )
 
 
-def _is_sealed_empty(it: Subject) -> bool:
+def _is_sealed_empty(subject: Subject) -> bool:
     """Return whether the control plane lists the segment as sealed with no record."""
-    segment = entry_of(it["listing"], it.segment_id)
+    segment = entry_of(subject["listing"], subject.segment_id)
     return segment is not None and segment.length == 0
 
 
 @cache
 def _open_findings(repairs: frozenset[str]) -> frozenset[str]:
     """Return the ids of the counterexamples for the known bugs that these repairs leave."""
-    return frozenset(each for hole in open_holes(repairs) for each in hole.variants)
+    return frozenset(finding for hole in open_holes(repairs) for finding in hole.variants)
 
 
 class TracedPlayer(Player, Traced):
@@ -133,19 +136,23 @@ class TracedPlayer(Player, Traced):
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
         # The judge skips invariants that it has seen violated, so this turns off the replaced ones.
+        in_force = laws_in_force(rules.repairs)
         self._judge.broken |= {
-            it for name, it in all_invariants().items() if name not in laws_in_force(rules.repairs)
+            invariant for name, invariant in all_invariants().items() if name not in in_force
         }
         self._judge.exempt = exemptions(rules.repairs)
         self._before = Instant(self.control)
 
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run and judge one step as `Player` does, and check the invariants of the rules too."""
-        sent, found = super().run_and_judge(task), set[str]()
+        sent = super().run_and_judge(task)
+        found: set[str] = set()
+        # Each event is one call of the reference that the step has made.
         for event, after, also in self.events:
             for invariant, findings in self._judge.check_event(event, self._before, after, also):
                 is_known = not _open_findings(self.rules.repairs).isdisjoint(findings)
                 name = invariant.__name__
+                # The violation matches a known bug, or may follow from one that was triggered.
                 if (is_known or self.history.holes) and name not in self._unexcused:
                     self.doubted |= {name}
                 else:
@@ -164,4 +171,6 @@ def first_violation(
     A run ends at its first violation. The whole audit, the final check, counts as one transition.
     """
     player = TracedPlayer(script, rules, without, unexcused).play_script()
-    return len(player.played) - (not player.is_audited), player.broken & invariants_of_rules()
+    # The audit is not among the played steps, and has the index after them.
+    last = len(player.played) if player.is_audited else len(player.played) - 1
+    return last, player.broken & invariants_of_rules()

@@ -24,6 +24,8 @@ from malachi_model.checker.support.shrinking import Shrinker
 Steps = Sequence[Played]
 MOST_TRIALS = 1_500
 """The most variants that are played for one run, so that the report does not wait for long."""
+MOST_FRONTENDS = 8
+"""More frontends than any run has."""
 SIMPLEST = Script(messages="apart")
 
 
@@ -41,24 +43,32 @@ class ScriptShrinker:
 
     def shrink(self) -> Player:
         """Remove acts, faults and settings while the run still fails; return the smallest run."""
-        before = None
-        while before != (size := _run_size(self.smallest)):
-            before = size
-            acts = sorted({each.step.act for each in self.smallest.played})
-            Shrinker(acts, self._try_acts).remove_stretches(1)
-            while any(
-                self._try_run(self.smallest.played, it)
-                for it in _simpler_clusters(self.smallest.script)
-            ):
-                pass
-            for act in sorted({each.step.act for each in self.smallest.played}):
+        previous_size = None
+        while previous_size != _run_size(self.smallest):
+            previous_size = _run_size(self.smallest)
+            Shrinker(self._act_numbers(), self._try_acts).remove_stretches(1)
+            self._simplify_cluster()
+            for act in self._act_numbers():
+                # `any` stops at the first variant that is kept, whose own variants come next.
                 while any(map(self._try_run, _act_variants(self.smallest.played, act))):
                     pass
         return self.smallest
 
+    def _act_numbers(self) -> list[int]:
+        """Return the numbers of the acts in the smallest run so far."""
+        return sorted({played.step.act for played in self.smallest.played})
+
+    def _simplify_cluster(self) -> None:
+        """Try the same steps in ever simpler clusters, for as long as one of them still fails."""
+        while any(
+            self._try_run(self.smallest.played, script)
+            for script in _simpler_clusters(self.smallest.script)
+        ):
+            pass
+
     def _try_acts(self, acts: Sequence[int]) -> Sequence[int] | None:
         """Try the run with only these acts. Return them if that run is kept, and otherwise None."""
-        steps = [each for each in self.smallest.played if each.step.act in acts]
+        steps = [played for played in self.smallest.played if played.step.act in acts]
         return acts if self._try_run(steps) else None
 
     def _try_run(self, steps: Steps, script: Script | None = None) -> bool:
@@ -73,18 +83,21 @@ class ScriptShrinker:
         player.positions = self.smallest.positions
         for step, used in steps:
             # Acts derive new names and positions from these counts, so each step gets its old ones.
-            player.used = used._replace(records=(sum(used.records), *[0] * 8))
+            # Only the sum of the produces matters, and the zeros suffice for any frontends.
+            player.used = used._replace(records=(sum(used.records), *[0] * MOST_FRONTENDS))
             if not player.broken and self._may_play(step, player):
                 player.play(step)
                 if player.scripted:  # a fault that no longer comes about
-                    met = tuple(each for each in step.faults if each not in player.scripted)
+                    met = tuple(fault for fault in step.faults if fault not in player.scripted)
                     player.played[-1] = Played(step._replace(faults=met), used)
         player.finish()
         # A simpler cluster is progress even if the run gets no shorter.
-        is_smaller = script or _run_size(player) < _run_size(self.smallest)
-        is_kept = player.played and is_smaller and self._fails(player)  # a script needs a step
-        self.smallest = player if is_kept else self.smallest
-        return bool(is_kept)
+        is_simpler = script is not None or _run_size(player) < _run_size(self.smallest)
+        # A script needs at least one step.
+        if not (player.played and is_simpler and self._fails(player)):
+            return False
+        self.smallest = player
+        return True
 
     def _may_play(self, step: RunStep, player: Player) -> bool:
         """Return whether a variant may contain a step, in the state that the player has reached."""
@@ -97,14 +110,15 @@ class PathShrinker(ScriptShrinker):
     def _may_play(self, step: RunStep, player: Player) -> bool:
         """Return whether a step is offered, or else comes after the same steps as it did.
 
-        An act such as `service is due` is right only after all that the script did before it.
+        An act such as `service is due`, which demands liveness, is valid only after all that the
+        script did before it. Otherwise the shrunk run could fail for a reason of its own.
         """
         if not step.line:
             return _is_possible(step, player)
         if not _is_act_of_audit(step) and is_offered(_as_offered(step.line), player.situation()):
             return True
-        steps = [*(each.step for each in player.played), step]
-        known = [each.step for each in self.smallest.played[: len(steps)]]
+        steps = [*(played.step for played in player.played), step]
+        known = [played.step for played in self.smallest.played[: len(steps)]]
         return player.script == self.smallest.script and steps == known
 
 
@@ -116,7 +130,7 @@ def _as_offered(line: str) -> str:
 
 def has_audit_acts(player: Player) -> bool:
     """Return whether a run's own steps include an act of the audit, such as `service is due`."""
-    return any(_is_act_of_audit(each.step) for each in player.played)
+    return any(_is_act_of_audit(played.step) for played in player.played)
 
 
 def _is_act_of_audit(step: RunStep) -> bool:
@@ -127,7 +141,8 @@ def _is_act_of_audit(step: RunStep) -> bool:
 def _is_possible(step: RunStep, player: Player) -> bool:
     """Return whether a step can be taken now: its message is in transit or its act is offered."""
     if not step.line:
-        return step.take_task(player.messages)[1] != player.messages
+        _, remaining = step.take_task(player.messages)
+        return remaining != player.messages
     return is_offered(step.line, player.situation())
 
 
@@ -136,9 +151,11 @@ def _run_size(player: Player) -> tuple[int, ...]:
 
     Sizes are compared in that order, so fewer acts count for more than fewer faults.
     """
-    steps = [each.step for each in player.played]
-    acts, faults = sum(bool(it.line) for it in steps), sum(len(it.faults) for it in steps)
-    return acts, faults, len(steps), acts - sum(it.line.endswith(" at once") for it in steps)
+    steps = [played.step for played in player.played]
+    acts = sum(bool(step.line) for step in steps)
+    faults = sum(len(step.faults) for step in steps)
+    atomic_acts = sum(step.line.endswith(" at once") for step in steps)
+    return acts, faults, len(steps), acts - atomic_acts
 
 
 def _simpler_clusters(script: Script) -> Iterator[Script]:
@@ -148,39 +165,40 @@ def _simpler_clusters(script: Script) -> Iterator[Script]:
     for name in ("frontends", "vnodes", "roll_at", "leaders", "tick", "window", "bits", "domains"):
         if getattr(script, name) != getattr(SIMPLEST, name):
             yield replace(script, **{name: getattr(SIMPLEST, name)})
-    for replicas in () if script.racks else range(1, script.replicas + 1):
-        yield from (
-            replace(script, replicas=replicas, brokers=each)
-            for each in range(replicas, script.brokers + (replicas < script.replicas))
-        )
+    # The racks name each broker, so the number of brokers can change only once they are gone.
+    if script.racks:
+        return
+    for replicas in range(1, script.replicas + 1):
+        for brokers in range(replicas, script.brokers + 1):
+            if (replicas, brokers) != (script.replicas, script.brokers):
+                yield replace(script, replicas=replicas, brokers=brokers)
 
 
 def _act_variants(steps: Steps, act: int) -> Iterator[Steps]:
     """Yield variants of a run in which the act number `act` is atomic, or has one fault fewer."""
-    own = [at for at, each in enumerate(steps) if each.step.act == act]
-    if not own:
+    indices = [index for index, played in enumerate(steps) if played.step.act == act]
+    if not indices:
         return
-    first, used = steps[own[0]]
-    if own[1:] and not first.line.endswith((" at once", " in vain")):
-        faults = tuple(fault for at in own for fault in steps[at].step.faults)
-        whole = Played(RunStep(act, f"{first.line} at once", 1, faults), used)
+    first, used = steps[indices[0]]
+    if len(indices) > 1 and not first.line.endswith((" at once", " in vain")):
+        faults = tuple(fault for index in indices for fault in steps[index].step.faults)
+        atomic = Played(RunStep(act, f"{first.line} at once", message=1, faults=faults), used)
         # The atomic act is tried both where the act began and where it ended.
-        for place in dict.fromkeys((own[0], own[-1])):
-            yield [
-                whole if at == place else it
-                for at, it in enumerate(steps)
-                if at == place or at not in own
-            ]
-    for at in own:
-        step, used = steps[at]
+        for place in (indices[0], indices[-1]):
+            before = [played for played in steps[:place] if played.step.act != act]
+            after = [played for played in steps[place:] if played.step.act != act]
+            yield [*before, atomic, *after]
+    for index in indices:
+        step, used = steps[index]
         for fault in step.faults:
-            fewer = step._replace(faults=tuple(each for each in step.faults if each != fault))
-            yield [*steps[:at], Played(fewer, used), *steps[at + 1 :]]
+            fewer = step._replace(faults=tuple(other for other in step.faults if other != fault))
+            yield [*steps[:index], Played(fewer, used), *steps[index + 1 :]]
 
 
 def script_of(player: Player) -> Script:
     """Return the script that repeats a run, with its acts numbered from 1."""
-    steps = [each.step for each in player.played]
-    numbers = {act: at for at, act in enumerate(dict.fromkeys(each.act for each in steps), 1)}
-    lines = tuple(str(each._replace(act=numbers[each.act])) for each in steps)
+    steps = [played.step for played in player.played]
+    in_order = dict.fromkeys(step.act for step in steps)
+    new_numbers = {act: number for number, act in enumerate(in_order, 1)}
+    lines = tuple(str(step._replace(act=new_numbers[step.act])) for step in steps)
     return replace(player.script, steps=lines, unreliable=())

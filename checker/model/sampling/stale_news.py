@@ -29,7 +29,8 @@ def draw_stale_news(dice: Random, played: Sequence[Played], node: Address) -> li
         return []
     arrivals = dice.choice([*by_kind.values()])
     earlier = arrivals[: dice.randint(1, len(arrivals))]
-    return [*{message_id.sender: arrival for message_id, arrival in earlier}.values()]
+    last_by_sender = {message_id.sender: arrival for message_id, arrival in earlier}
+    return list(last_by_sender.values())
 
 
 def once_more(arrival: Played) -> Deliver:

@@ -44,12 +44,12 @@ def result_of(step: Callable[..., tuple[Node, Sends]], *arguments: object) -> Re
 def kind_of_difference(before: Result, after: Result) -> Hashable:
     """Return the kinds of the messages that only one result has, and the fields that differ."""
     if before is None or after is None:
-        return before is None
-    names = (each.name for each in fields(after.node))
+        return before is None  # all that can be said is which version cannot take the step
+    names = (field.name for field in fields(after.node))
     return (
         frozenset(type(message).__name__ for _, message in _own_sends(before, after)),
         frozenset(type(message).__name__ for _, message in _own_sends(after, before)),
-        tuple(it for it in names if getattr(before.node, it) != getattr(after.node, it)),
+        tuple(name for name in names if getattr(before.node, name) != getattr(after.node, name)),
     )
 
 
@@ -67,7 +67,7 @@ def difference_of(step: str, node: Address, before: Result, after: Result) -> Di
 
 def _own_sends(own: Stepped, other: Stepped) -> Sends:
     """Return the messages that `own` sends and `other` does not."""
-    return tuple(each for each in own.sends if each not in other.sends)
+    return tuple(send for send in own.sends if send not in other.sends)
 
 
 def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
@@ -84,10 +84,11 @@ def _own_lines(node: Address, own: Result, other: Result) -> Iterator[str]:
     if others and not sends:
         yield "sends no such message"
     # Two messages may have the same short text, so the fields in which they differ are added.
-    alike = {envelope_text(node, *each): each[1] for each in others}
+    alike = {envelope_text(node, to, message): message for to, message in others}
     for to, message in sends[:MOST]:
         text = envelope_text(node, to, message)
-        yield ", ".join([f"sends {text}", *_field_lines(message, alike.get(text, message), "")])
+        details = _field_lines(message, alike.get(text, message), path="")
+        yield ", ".join([f"sends {text}", *details])
     if sends[MOST:]:
         yield f"and {len(sends) - MOST} more"
     yield from _field_lines(own.node, other.node, node)

@@ -44,7 +44,13 @@ from malachi_model.checker.model.sampling.guided_runs import (
     arrangements,
     packed,
 )
-from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
+from malachi_model.checker.model.sampling.near_edit import (
+    Difference,
+    Observation,
+    Place,
+    Trial,
+    Turn,
+)
 from malachi_model.checker.model.sampling.stale_news import draw_stale_news, once_more
 from malachi_model.checker.model.sampling.step_differences import (
     difference_of,
@@ -61,6 +67,7 @@ from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Settings
 from malachi_model.spec.vocabulary import SegmentId
 
+# The counts below are guesses. Each try costs a few steps, where a run has hundreds.
 FOLLOW_UPS = 8
 """How many follow-ups share one beginning. Together they take as long as two or three runs."""
 OTHER_EVENTS = 40
@@ -73,6 +80,8 @@ RARE_FACTOR = 3
 """If no step of a run differs, so many times more of both are tried."""
 FIRST_STATES: tuple[Callable[..., Node], ...] = (vnode.first_state, store.blank)
 """The rules that the network calls outside any step."""
+MOST_SUSPECTS = 2
+"""How many brokers a repeated tick suspects at most: two can be the majority of a segment."""
 
 
 class TargetWatcher:
@@ -94,7 +103,7 @@ class TargetWatcher:
     @staticmethod
     def is_concerned(edit: RuleEdit) -> bool:
         """Whether an edit can change a run of the target."""
-        is_own = any(each.path.startswith("reference/target/") for each in edit.edits)
+        is_own = any(change.path.startswith("reference/target/") for change in edit.edits)
         return is_own or bool(affected_roles(edit))
 
     def shrink_trial(self, trial: Trial) -> Run:
@@ -120,14 +129,18 @@ class TargetWatcher:
         difference = self._difference_in_first_states(last.network.layout.settings)
         taken = set(self._edit.taken)
         taken.update(*(step.taken for player in players for step in player.compared.values()))
-        differing = [it for it in players if any(step.differs for step in it.compared.values())]
+        differing = [
+            player for player in players if any(step.differs for step in player.compared.values())
+        ]
         if difference is None and differing:
             difference = _clearest_difference(differing[-1])
+        complaints = (player.false_guarantee for player in players if player.false_guarantee)
         seen = Observation(
             is_broken=bool(last.breaches),
             taken=taken,
             difference=difference,
-            false_guarantee=next(filter(None, (it.false_guarantee for it in players)), None),
+            false_guarantee=next(complaints, None),
+            # If no step differs, any difference is in the initial states, which every run has.
             mattered=len(differing) or len(players),
         )
         # A violation ends the edit-guided runs, so no places are needed.
@@ -148,8 +161,9 @@ class TargetWatcher:
         player = run.player
         if trial.follow_ups:
             return _places_of_follow_up(player, run.shared)
-        start, seed, _ = trial.turns[-1] if trial.turns else (0, trial.seed, ())
-        dice = Random(seed)  # noqa: S311 - it has to repeat
+        turn = trial.turns[-1] if trial.turns else Turn(at=0, seed=trial.seed)
+        start = turn.at
+        dice = Random(turn.seed)  # noqa: S311 - it has to repeat
         edited = {*player.compared, *player.edited_before}
         factor = RARE_FACTOR if is_rare else 1
         others = _other_events(player.played, edited, start, OTHER_EVENTS * factor, dice)
@@ -192,8 +206,8 @@ class TargetWatcher:
             sorted(settings.tokens),
             [disk.broker for disk in settings.first_disks],
         )
-        for rule, some in zip(FIRST_STATES, names, strict=True):
-            for name in some:
+        for rule, names_of_role in zip(FIRST_STATES, names, strict=True):
+            for name in names_of_role:
                 before, after = (
                     result_of(_formed, rules.counterpart(rule), settings, name)
                     for rules in (edit.recorded, edit.current)
@@ -216,26 +230,40 @@ class TargetWatcher:
         that step, and `retried` says how often to repeat the step after stale news.
         """
         surroundings = _Surroundings()
-        for index, each in enumerate(player.played):
-            if each.step is None or each.node is None:
+        for index, played in enumerate(player.played):
+            if played.step is None or played.node is None:
                 continue
-            event = each.step.event
+            event = played.step.event
             if index >= start and (compared := player.compared.get(index)):
-                context = surroundings.of(each.node, event, compared)
+                context = surroundings.of(played.node, event, compared)
                 yield _place(compared, event, context, index + 1)
             for _ in range(retried[index]):
                 yield from self._place_after_stale_news(player, index, surroundings, dice)
-            surroundings.note(each)
+            surroundings.note(played)
             if index >= start:
-                yield from self._crashes_after(each, index + 1)
+                yield from self._crashes_after(played, index + 1)
             for earlier in others.get(index, ()):
-                action, other = _once_more(earlier, event, dice)
-                node, faults = each.step.after, tuple[Action, ...]()
-                if dice.random() < AFTER_A_FAULT:
-                    node, faults = self._after_a_fault(each.node, node, other, dice)
-                if found := self._versions.compare(node, other):
-                    context = surroundings.of(each.node, other, found), *map(type, faults)
-                    yield _place(found, other, context, index + 1, (*faults, action))
+                yield from self._place_of_other_event(
+                    played, index + 1, earlier, surroundings, dice
+                )
+
+    def _place_of_other_event(
+        self, played: Played, at: int, earlier: Played, surroundings: "_Surroundings", dice: Random
+    ) -> Iterator[Place]:
+        """Give the event of the step `earlier` to a node in its state after the step `played`.
+
+        Yield a place if edited code then runs. `at` counts the run's steps up to that state.
+        """
+        assert played.step is not None
+        assert played.node is not None
+        action, event = _once_more(earlier, played.step.event, dice)
+        state = played.step.after
+        faults: tuple[Action, ...] = ()
+        if dice.random() < AFTER_A_FAULT:
+            state, faults = self._after_a_fault(played.node, state, event, dice)
+        if found := self._versions.compare(state, event):
+            context = surroundings.of(played.node, event, found), *map(type, faults)
+            yield _place(found, event, context, at, lead=(*faults, action))
 
     def _crashes_after(self, played: Played, at: int) -> Iterator[Place]:
         """Yield places that restart a node after it wrote a field whose durability is edited.
@@ -249,9 +277,8 @@ class TargetWatcher:
             if getattr(step.before, name, None) != getattr(step.after, name, None):
                 unsent = tuple(Drop(envelope.id) for envelope in played.sent)
                 for lost in ((), unsent):
-                    yield Place(
-                        name, (_cause_of(step.event), bool(lost)), at, (*lost, Restart(node))
-                    )
+                    context = _cause_of(step.event), bool(lost)
+                    yield Place(name, context, at, lead=(*lost, Restart(node)))
 
     def _after_a_fault(
         self, name: Address, node: Node, coming: Event, dice: Random
@@ -261,6 +288,7 @@ class TargetWatcher:
         A store may also lose its disk, or the copy that the `coming` event is about.
         """
         start = Start(dice.getrandbits(32))
+        # Each choice has the fault, the state that it leaves, and the event that tells the node.
         faults: list[tuple[Action, Node, Event]] = [(Restart(name), nodes.crashed(node), start)]
         if isinstance(node, Store):
             broker, segment_id = node.disk.broker, _segment_in(coming)
@@ -334,8 +362,12 @@ class _Surroundings:
             event,
             *(differing_messages(step.recorded, step.current) if step.differs else ()),
         )
-        key = next(filter(None, map(_segment_in, subjects)), None)
-        copies = [it.copies[key] for it in self._stores.values() if key and key in it.copies]
+        segment_id = next(filter(None, map(_segment_in, subjects)), None)
+        copies = [
+            state.copies[segment_id]
+            for state in self._stores.values()
+            if segment_id and segment_id in state.copies
+        ]
         end = max((copy.span.end for copy in copies), default=0)
         kinds = frozenset((copy.status.name, copy.span.end < end) for copy in copies)
         return self._last_change.get(node), kinds
@@ -364,24 +396,24 @@ def _other_events(
     """
     by_cause: dict[str, list[int]] = {}
     changes: dict[Address | None, list[int]] = {}
-    for index, each in enumerate(played):
-        if each.step is None:
+    for index, entry in enumerate(played):
+        if entry.step is None:
             continue
-        if index in edited and isinstance(each.action, Deliver | Fire):
-            by_cause.setdefault(_cause_of(each.step.event), []).append(index)
-        if index >= start and each.step.after is not each.before:
-            changes.setdefault(each.node, []).append(index)
+        if index in edited and isinstance(entry.action, Deliver | Fire):
+            by_cause.setdefault(_cause_of(entry.step.event), []).append(index)
+        if index >= start and entry.step.after is not entry.before:
+            changes.setdefault(entry.node, []).append(index)
     found: dict[int, list[Played]] = {}
     if not by_cause:
         return found
-    sent_at = {envelope.id: index for index, each in enumerate(played) for envelope in each.sent}
+    sent_at = {envelope.id: index for index, entry in enumerate(played) for envelope in entry.sent}
     for steps in dice.choices([*by_cause.values()], k=count):
-        first = dice.choice(steps)
-        chosen = played[first]
+        earliest = dice.choice(steps)
+        chosen = played[earliest]
         if isinstance(chosen.action, Deliver):
-            first = sent_at[chosen.action.id]  # it may also arrive earlier than it did
-        if later := [it for it in changes.get(chosen.node, ()) if it >= first]:
-            # What a message is about mostly ends soon, so the near states get more tries.
+            earliest = sent_at[chosen.action.id]  # it may also arrive earlier than it did
+        if later := [index for index in changes.get(chosen.node, ()) if index >= earliest]:
+            # What a message is about mostly ends soon, so the square favours the near states.
             index = later[int(dice.random() ** 2 * len(later))]
             found.setdefault(index, []).append(chosen)
     return found
@@ -399,7 +431,9 @@ def _once_more(earlier: Played, latest: Event, dice: Random) -> tuple[Action, Ev
     if isinstance(action, Deliver) and isinstance(event, Delivery):
         return Deliver(action.id, is_old=True), Delivery(event.sender, event.message, now)
     assert isinstance(action, Fire)
-    disks = dice.choices(earlier.step.before.settings.first_disks, k=dice.randrange(3))
+    disks = dice.choices(
+        earlier.step.before.settings.first_disks, k=dice.randrange(MOST_SUSPECTS + 1)
+    )
     suspects = frozenset(disk.broker for disk in disks)
     return Fire(action.node, suspects), Tick(now, suspects)
 
@@ -412,7 +446,8 @@ def _clearest_difference(player: ComparingPlayer) -> Difference:
         before, after = compared[index].recorded, compared[index].current
         return before is None or after is None or before.sends == after.sends
 
-    index = min((index for index, step in compared.items() if step.differs), key=sends_the_same)
+    differing = [index for index, step in compared.items() if step.differs]
+    index = min(differing, key=sends_the_same)  # False comes before True, and ties keep their order
     step, found = player.played[index], compared[index]
     return difference_of(step_text(step), str(step.node), found.recorded, found.current)
 
@@ -425,7 +460,7 @@ def _cause_of(event: Event) -> str:
 def _segment_in(subject: Event | Message) -> SegmentId | None:
     """Return the segment that an event or a message is about, if it names one."""
     cause = getattr(subject, "message", subject)
-    found = getattr(getattr(cause, "segment", None), "id", None) or getattr(
-        cause, "segment_id", None
-    )
+    # A message carries either a segment's whole metadata, or only its id.
+    segment = getattr(cause, "segment", None)
+    found = getattr(segment, "id", None) or getattr(cause, "segment_id", None)
     return found if isinstance(found, SegmentId) else None

@@ -47,12 +47,17 @@ SHORT_DELAY = 6
 LONG_DELAY = 150
 """How many steps a late message, a pause or a partition can last."""
 
-# The probabilities of this module. Each has its reason beside it, but the exact values are not
-# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found.
+# The rates and counts of this module. Each has its reason beside it, but the exact values are not
+# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found. An
+# entry that is listed twice in a tuple is chosen twice as often.
 
 # The shape of a run.
 NO_FAULTS = 0.06  # without faults, requests have to succeed from the first round on
 DISKS_IN_TURN = 0.27  # a flaw of healing loses records only when the next disk is lost
+LOST_DISKS = (2, 2, 2, 2, 2, 2, 3)  # mostly two, since each adds a liveness phase
+STEPS_PER_LOST_DISK = (35, 80)  # the least and the most; short, as such a run has several phases
+STEPS = (70, 250)  # enough for some requests and a few faults, and short enough for many runs
+STEPS_FOR_HEALING = (150, 330)  # a move of a copy takes several ticks of a coordinator
 CALM_OPENING = 0.5  # under faults, few runs would get as far as the opening requests lead
 STOP_SPARE_NODE = 0.9  # one frontend and one coordinator have to be enough
 KEEP_WRITING = 0.2  # in the liveness phase; writes must not keep the background work from ending
@@ -63,6 +68,7 @@ CRASH_AT_FIRST_OF_KIND = 0.1  # the sender has written its durable state, and th
 LATE_FIRST_OF_KIND = 0.2
 LATE_IF_SLOW = 0.4  # for the kinds and requests that this run has chosen to be slow
 REPEATED_IF_SLOW = 0.3
+LATE_DELAYS = (30, LONG_DELAY, 2 * LONG_DELAY)  # to be overtaken by a request, or by a failover
 LATE_DUPLICATE = 0.8  # a duplicate that arrives at once is the easy case
 LATE_RIGHT_AFTER_NEWER = 0.4  # at a random time, it would mostly find that its request has ended
 
@@ -72,10 +78,17 @@ PROBE_READS_THE_END = 0.6  # the last acknowledged record is the first to be mis
 KEEP_WAITING = 0.7  # otherwise the client gives up on a request that has no reply yet
 RECONNECT = 0.6  # under a new name, its next request does not supersede the one that may be late
 
+# Timers.
+TICK_MS = (1, 10, 40)  # against limits of age up to 150, so that segments expire at various ticks
+WEIGHTS_OF_TIMERS = (4, 2, 5)  # all frontends, all stores, or one node that thus runs ahead
+
 # Faults.
 FAULT = 0.025  # for each step; with more, few requests would finish between two faults
 FAULT_AIMED_AT_BROKER = 0.5  # only brokers hold records; otherwise any node is drawn
 CRASH_OF_ALL = 0.1  # as in a power cut, after which only durable state is left
+DOWNTIMES = (1, 1, 20, 80)  # in steps; after a short one, old messages reach the restarted node
+SHORTEST_FAULT = 10  # in steps; a shorter pause or partition would be like an ordinary delay
+LARGEST_CLOCK_JUMP_MS = 200  # a little more than the limits of age that runs draw
 LINK_IN_PARTITION = 0.6  # for each direction by itself, so that most partitions are asymmetric
 SUSPECT_SILENT = 0.85  # a failure detector misses a silent broker now and then
 
@@ -130,13 +143,16 @@ class Drawer:
             self._serve(busy_rounds=dice.randint(2, 4))
         elif tolerates_a_loss and dice.chance(DISKS_IN_TURN):
             # Disks are lost one after the other, with healing in between.
-            for left in reversed(range(dice.choice((2, 2, 2, 2, 2, 2, 3)))):
-                self._play_faults(dice.randint(35, 80), loses_disk=True)
-                self._serve(busy_rounds=dice.randint(0, 1), is_last=left == 0)
+            losses = dice.choice(LOST_DISKS)
+            for number in range(1, losses + 1):
+                self._play_faults(dice.randint(*STEPS_PER_LOST_DISK), loses_disk=True)
+                self._serve(busy_rounds=dice.randint(0, 1), is_last=number == losses)
         else:
-            steps = dice.randint(150, 330) if self.mix.focus is HEALING else dice.randint(70, 250)
+            least, most = STEPS_FOR_HEALING if self.mix.focus is HEALING else STEPS
+            steps = dice.randint(least, most)
             if dice.chance(CALM_OPENING):
                 self._play_opening()
+            # The steps of the opening count half, so that a run with one is not much longer.
             self._play_faults(steps - len(self.script) // 2, loses_disk=False)
             self._serve(busy_rounds=dice.choice((0, 1, 1)))
 
@@ -162,8 +178,8 @@ class Drawer:
             mix.names,
             mix.kinds,
             busy_rounds,
-            keeps_writing,
-            cuts,
+            keeps_writing=keeps_writing,
+            cuts_off_a_primary=cuts,
             demands_causes=False,
         )
         if is_last:
@@ -177,11 +193,13 @@ class Drawer:
         self._arrivals.clear()
         self._late.clear()
         self._restart_all()
+        # A run that relies on the health check may lose a disk only after a healthy result.
         self._ask(CheckHealth() if mix.trusts_health else None)
         loss_at = dice.randrange(steps // 2, steps) if loses_disk else None
         for count in range(steps):
             self._step += 1
             self._restart_due()
+            # One number chooses between a fault, a tick, a request and a delivery, by their shares.
             draw = dice.random()
             if count == loss_at:
                 self._lose(self._victims.lost_disk)
@@ -201,6 +219,7 @@ class Drawer:
                 self._do(Stop(dice.choice(nodes)))
 
     def _restart_all(self) -> None:
+        """Restart the nodes that are down, except the brokers that have died for good."""
         for node in sorted(self.network.stopped - self.network.dead):
             self._do(Restart(node))
         self._restarts.clear()
@@ -212,9 +231,9 @@ class Drawer:
         if not played.sent:
             return
         sent = [envelope.id for envelope in played.sent]
-        first = self._unsent.intersection([each.kind for each in sent])
-        self._unsent -= first
-        may_crash = bool(first) and "crash" in mix.faults
+        new_kinds = self._unsent.intersection(message_id.kind for message_id in sent)
+        self._unsent -= new_kinds
+        may_crash = bool(new_kinds) and "crash" in mix.faults
         if may_crash and played.node is not None and self.dice.chance(CRASH_AT_FIRST_OF_KIND):
             # The node has written its durable state, and crashes before its messages leave.
             for message_id in sent:
@@ -224,7 +243,7 @@ class Drawer:
         for message_id, message in played.sent:
             if self._is_slow(message_id, message):
                 self._schedule(message_id, LATE_IF_SLOW)
-            elif message_id.kind in first:
+            elif message_id.kind in new_kinds:
                 self._schedule(message_id, LATE_FIRST_OF_KIND)
             else:
                 self._schedule(message_id, mix.delay)
@@ -244,7 +263,7 @@ class Drawer:
         dice = self.dice
         longest = SHORT_DELAY
         if dice.chance(lateness):
-            longest = dice.choice((30, LONG_DELAY, 2 * LONG_DELAY))
+            longest = dice.choice(LATE_DELAYS)
             subject = _subject_of(message_id, self.network.in_flight[message_id])
             self._late.setdefault(subject, []).append(message_id)
         heapq.heappush(self._arrivals, (self._step + dice.random() * longest, message_id))
@@ -254,6 +273,7 @@ class Drawer:
         late = self._late.get(subject)
         if late and self.dice.chance(LATE_RIGHT_AFTER_NEWER):
             chosen = late.pop(self.dice.randrange(len(late)))
+            # A time in the past puts it first. Its old entry stays in the heap, and is skipped.
             heapq.heappush(self._arrivals, (self._step - LONG_DELAY, chosen))
 
     def _deliver_next(self) -> bool:
@@ -291,15 +311,16 @@ class Drawer:
             self._ask(self.workload.read_of_the_end() if reads else None)
 
     def _ask(self, operation: Operation | None = None) -> None:
-        """Let a client make a request. One that has waited in vain may give up and go on."""
-        dice, place = self.dice, self.dice.randrange(len(self._clients))
-        request = self.player.next_request(self._clients[place])
+        """Let a client make a request. One whose last request has no reply may give that up."""
+        dice = self.dice
+        index = dice.randrange(len(self._clients))
+        request = self.player.next_request(self._clients[index])
         last = self.player.truth.calls.get(request._replace(number=request.number - 1))
         if last is not None and last.result is None and dice.chance(KEEP_WAITING):
             return
         if last is not None and last.result in (None, Unavailable()) and dice.chance(RECONNECT):
-            self._clients[place] = f"p{next(self._client_numbers)}"
-            request = RequestId(self._clients[place], 0)
+            self._clients[index] = f"p{next(self._client_numbers)}"
+            request = RequestId(self._clients[index], 0)
         if dice.chance(self.mix.lingering):
             self._lingering.add(request)
         frontend = dice.choice(self.layout.frontends)
@@ -308,13 +329,13 @@ class Drawer:
     def _tick(self) -> None:
         """Fire the timers of all coordinators, of all frontends, of all stores, or of one node."""
         dice, layout = self.dice, self.layout
-        self._do(Elapse(dice.choice((1, 10, 40))))
+        self._do(Elapse(dice.choice(TICK_MS)))
         nodes: tuple[Address, ...] = layout.coordinators
         if not dice.chance(self.mix.focus.coordinating):
             vnodes = sorted(layout.settings.tokens)
             store = dice.choice(layout.brokers)
             single = (dice.choice([*layout.frontends, *layout.coordinators, *vnodes, store]),)
-            nodes = dice.choices((layout.frontends, layout.brokers, single), (4, 2, 5))[0]
+            nodes = dice.choices((layout.frontends, layout.brokers, single), WEIGHTS_OF_TIMERS)[0]
         for node in nodes:
             if node not in self.network.stopped and self._held_until.get(node, 0) <= self._step:
                 self._do(Fire(node, self._suspects()))
@@ -331,6 +352,7 @@ class Drawer:
         return frozenset(broker for broker in silent if self.dice.chance(SUSPECT_SILENT))
 
     def _restart_due(self) -> None:
+        """Restart the crashed nodes whose downtime has ended."""
         for node, step in list(self._restarts.items()):
             if step <= self._step:
                 del self._restarts[node]
@@ -340,7 +362,7 @@ class Drawer:
         """Inject a fault of one of the kinds in `mixes.FAULTS`."""
         dice, nodes = self.dice, list(self.network.nodes)
         node = self._victims.broker() if dice.chance(FAULT_AIMED_AT_BROKER) else dice.choice(nodes)
-        until = self._step + dice.randrange(10, LONG_DELAY)
+        until = self._step + dice.randrange(SHORTEST_FAULT, LONG_DELAY)
         match kind:
             case "crash":
                 self._crash(nodes if dice.chance(CRASH_OF_ALL) else [node])
@@ -359,16 +381,19 @@ class Drawer:
             case "suspicion":
                 self._suspected[self._victims.broker()] = until
             case _:
-                self._do(SetClock(node, dice.randint(-200, 200)))
+                jump = dice.randint(-LARGEST_CLOCK_JUMP_MS, LARGEST_CLOCK_JUMP_MS)
+                self._do(SetClock(node, jump))
 
     def _crash(self, nodes: list[Address]) -> None:
+        """Stop these nodes, and draw when each of them restarts."""
         for node in nodes:
             if node not in self.network.stopped:
                 self._do(Stop(node))
-                self._restarts[node] = self._step + self.dice.choice((1, 1, 20, 80))
+                self._restarts[node] = self._step + self.dice.choice(DOWNTIMES)
 
     def _lose(self, draw_loss: Callable[[Broker], Action | None]) -> None:
+        """Draw a broker, and inject the loss that `draw_loss` returns if the run allows one."""
         broker = self._victims.broker()
         if (loss := draw_loss(broker)) is not None:
-            self._restarts.pop(broker, None)
+            self._restarts.pop(broker, None)  # the loss decides whether the broker runs again
             self._do(loss)

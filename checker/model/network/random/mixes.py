@@ -43,10 +43,20 @@ MOST_REPLICAS = 5
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
 """The kinds of faults that a run may have, beside lost, late and repeated messages."""
 
-# The probabilities of this module. Each has its reason beside it, but the exact values are not
-# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found.
+# The rates and counts of this module. Each has its reason beside it, but the exact values are not
+# derived from anything. `bench/target_defects.py` shows what a change does to the bugs found. An
+# entry that is listed twice in a tuple is chosen twice as often.
 
 # The cluster.
+REPLICAS = (1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5)  # three is the cheapest number that survives a loss
+RACKS = ("ab", "abc", "aab", "abcde")  # for the brokers in turn; too few, enough, or uneven
+VNODES_AT_FIRST = (1, 1, 1, 2)  # the others can join later, and so hand topics over
+FRONTENDS = (1, 2, 2, 2, 3)  # with two, one can already miss what the other has changed
+COORDINATORS = (1, 2)  # two can work against each other
+FEW_RECORDS_BYTES = (30, 200)  # the least and the most; a record takes about 40 bytes
+UNREACHED_BYTES = 1 << 20  # no ordinary run fills such a segment
+OFFSET_BITS = (8, 16, 31, 32, 53, 63)  # the sizes of common integer types; a double has 53
+OLD_SEGMENT_NUMBERS = (9, 99, 255, 1 << 16)  # at the limit of a number of digits or bytes
 DRAWN_DEFAULT_POLICY = 0.6  # otherwise nothing expires or is spread until a client binds a policy
 SEGMENT_AGE_LIMIT = 0.2  # it closes segments early, which hides the bugs of long ones
 OLD_TOPIC = 0.3  # its offsets and ids are about to cross a limit, such as that of 32 bits
@@ -58,6 +68,7 @@ DEFAULT_TIMEOUTS = 0.6  # with lower ones, a request that waits for a tick need 
 
 # A policy.
 RETENTION_LIMIT = 0.3  # for age and for size; a record that has expired can no longer be missed
+DOMAINS_BEYOND_POSSIBLE = (-1, -1, 0, 0, 0, 0, 0, 1)  # with 1, the first brokers cannot meet it
 HARD_POLICY = 0.5  # of those that spread copies; only a hard one makes the vnode refuse a produce
 
 # The mix.
@@ -66,6 +77,12 @@ FAULT_IN_FOCUS = 0.6  # for each kind of fault
 OUTSIDE_FOCUS = 0.08  # for each other kind of request or fault, so that any two can meet
 WITHOUT_FOCUS = 0.45  # the same, in a run with the focus `EVERYTHING`
 UNCREATED_TOPIC = 0.2  # clients also name a topic that does not exist at first
+MOST_SLOW_KINDS = 5  # of messages; with more, few requests would finish
+LOSS_RATES = (0.0, 0.0, 0.03, 0.1)  # low, since a request needs several messages to get through
+DELAY_RATES = (0.0, 0.03, 0.15)  # higher, since a late message still arrives
+REPETITION_RATES = (0.0, 0.02, 0.1)  # low, since each duplicate causes further messages
+TICK_RATES = (0.01, 0.03, 0.06)  # with more ticks, requests time out before their replies arrive
+LINGERING_RATES = (0.0, 0.2, 0.4)  # a slow request needs fast ones that overtake it
 RECKLESS = 0.06  # rare, since too many losses void most guarantees
 TRUST_HEALTH_WHEN_REPLACING = 0.7  # a false healthy result does harm only if a disk is then lost
 TRUST_HEALTH = 0.2  # in runs with another focus
@@ -81,6 +98,8 @@ RETIREMENTS = 0.03
 RETIREMENTS_BESIDE_DEAD_BROKERS = 0.7  # few runs have any, and only then can too few be left
 SHORT_SEGMENT = 500
 """Up to so many bytes, a few batches fill a segment."""
+LONG_SEGMENT = 600
+"""A segment of so many bytes takes several batches, and a run can still fill it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,9 +232,10 @@ class Dice(Random):
 
 def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
     """Draw the nodes and the settings of a cluster."""
-    replicas = dice.choice((1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5))
+    replicas = dice.choice(REPLICAS)
     brokers = [Broker(f"b{n + 1}") for n in range(replicas + dice.choice(focus.spares))]
-    racks = dice.choice(("ab", "abc", "aab", "abcde"))
+    racks = dice.choice(RACKS)
+    # The most racks that the replicas of one segment can span.
     domains = min(replicas, len(set(racks[: len(brokers)])))
     vnodes = [VnodeId(f"v{n + 1}") for n in range(dice.choice(focus.vnodes))]
     # One policy asks for all that can be had, so that binding it often makes a difference.
@@ -227,37 +247,28 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
             (broker, Map(rack=racks[place % len(racks)])) for place, broker in enumerate(brokers)
         ),
         tokens=Map(zip(vnodes, dice.sample(range(1 << 32), len(vnodes)), strict=True)),
-        first_ring=frozenset(vnodes[: dice.choice((1, 1, 1, 2))]),
+        first_ring=frozenset(vnodes[: dice.choice(VNODES_AT_FIRST)]),
         policies=Map(
             {PolicyName("x"): strict, PolicyName("y"): _draw_policy(dice, focus, domains)}
         ),
         default_policy=_draw_policy(dice, focus, domains)
         if dice.chance(DRAWN_DEFAULT_POLICY)
         else Policy(),
-        # A record takes about 40 bytes.
-        segment_max_bytes=dice.choice((1, dice.randint(30, 200), dice.randint(30, 200), 1 << 20)),
+        segment_max_bytes=_draw_segment_size(dice),
         segment_max_age_ms=_draw_age(dice) if dice.chance(SEGMENT_AGE_LIMIT) else None,
         patience=dice.randint(1, 3),
         timeout=dice.choice(focus.timeouts),
     )
-    is_old = dice.chance(OLD_TOPIC)
-    first = OldTopic(
-        NAMES[0],
-        bits=dice.randint(1, 3),
-        next_offset=(1 << dice.choice((8, 16, 31, 32, 53, 63))) - dice.randint(0, 3)
-        if is_old
-        else 0,
-        next_segment=dice.choice((9, 99, 255, 1 << 16)) if is_old else 0,
-    )
+    first = _draw_first_topic(dice)
     layout = Layout(
         settings,
-        frontends=("f1", "f2", "f3")[: dice.choice((1, 2, 2, 2, 3))],
-        coordinators=("c1", "c2")[: dice.choice((1, 2))],
+        frontends=("f1", "f2", "f3")[: dice.choice(FRONTENDS)],
+        coordinators=("c1", "c2")[: dice.choice(COORDINATORS)],
         topics=(first, OldTopic(NAMES[1], 2)) if dice.chance(SECOND_TOPIC) else (first,),
         revision=revision,
     )
     if revision == FIRST:
-        return layout
+        return layout  # it has neither the settings below nor brokers that join
     # With the default periods, few runs would be long enough for a move.
     settings = replace(
         settings,
@@ -268,6 +279,24 @@ def draw_layout(dice: Dice, focus: Focus, revision: int = LATEST) -> Layout:
     numbers = range(len(brokers), len(brokers) + dice.choice(focus.newcomers))
     newcomers = tuple(Disk(Broker(f"b{n + 1}"), 0) for n in numbers)
     return replace(layout, settings=settings, newcomers=newcomers)
+
+
+def _draw_segment_size(dice: Dice) -> int:
+    """Draw the bytes at which a segment is full: after each batch, after a few, or never."""
+    few_records = [dice.randint(*FEW_RECORDS_BYTES) for _ in range(2)]
+    return dice.choice((1, *few_records, UNREACHED_BYTES))
+
+
+def _draw_first_topic(dice: Dice) -> OldTopic:
+    """Draw the topic with which a run begins: a new one, or one whose many records have expired."""
+    is_old = dice.chance(OLD_TOPIC)
+    bits = dice.randint(1, 3)  # each bit of the keyspace allows one more level of splits
+    if not is_old:
+        return OldTopic(NAMES[0], bits=bits, next_offset=0, next_segment=0)
+    # The first few records take the offsets past a power of two.
+    next_offset = (1 << dice.choice(OFFSET_BITS)) - dice.randint(0, 3)
+    next_segment = dice.choice(OLD_SEGMENT_NUMBERS)
+    return OldTopic(NAMES[0], bits=bits, next_offset=next_offset, next_segment=next_segment)
 
 
 def widened(dice: Dice, layout: Layout) -> Layout:
@@ -281,7 +310,7 @@ def widened(dice: Dice, layout: Layout) -> Layout:
     if len(settings.first_disks) >= MOST_REPLICAS and dice.chance(LARGEST_REPLICA_SET):
         settings = replace(settings, replicas=MOST_REPLICAS)
     if dice.chance(LONG_SEGMENTS):
-        settings = replace(settings, segment_max_bytes=dice.choice((600, 1 << 20)))
+        settings = replace(settings, segment_max_bytes=dice.choice((LONG_SEGMENT, UNREACHED_BYTES)))
     if dice.chance(DEFAULT_TIMEOUTS):
         patience = max(settings.patience, LEAST_PATIENCE)
         settings = replace(settings, patience=patience, timeout=LEAST_TIMEOUT)
@@ -295,7 +324,7 @@ def _draw_age(dice: Dice) -> int:
 
 
 def _draw_policy(dice: Dice, focus: Focus, domains: int) -> Policy:
-    """Draw a policy. A hard one mostly asks for all the domains that a segment can span."""
+    """Draw a policy. A hard one mostly demands all the `domains` racks that there can be."""
     is_spread = dice.chance(focus.spreading)
     retention = RetentionPolicy(
         max_age_ms=Millis(_draw_age(dice)) if dice.chance(RETENTION_LIMIT) else None,
@@ -304,7 +333,7 @@ def _draw_policy(dice: Dice, focus: Focus, domains: int) -> Policy:
         else None,
     )
     is_hard = is_spread and dice.chance(HARD_POLICY)
-    min_domains = max(1, domains + dice.choice((-1, -1, 0, 0, 0, 0, 0, 1))) if is_hard else None
+    min_domains = max(1, domains + dice.choice(DOMAINS_BEYOND_POSSIBLE)) if is_hard else None
     return Policy("rack" if is_spread else None, min_domains, retention)
 
 
@@ -345,7 +374,10 @@ class Mix:
 
 
 def kinds_for(layout: Layout, kinds: Iterable[str]) -> tuple[str, ...]:
-    """Return some kinds of requests, as far as the revision of a cluster has them."""
+    """Return these kinds of requests, as far as the cluster's revision of the protocol has them.
+
+    For revision 1, a later kind is replaced by its forerunner, or else left out.
+    """
     if layout.revision != FIRST:
         return tuple(kinds)
     earlier = (FORERUNNERS.get(kind, kind) for kind in kinds)
@@ -354,12 +386,12 @@ def kinds_for(layout: Layout, kinds: Iterable[str]) -> tuple[str, ...]:
 
 def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
     """Draw the kinds of requests and faults of a run, and how unreliable its network is."""
-    others = WITHOUT_FOCUS if focus is EVERYTHING else OUTSIDE_FOCUS
+    unfocused = WITHOUT_FOCUS if focus is EVERYTHING else OUTSIDE_FOCUS
     trusting = TRUST_HEALTH_WHEN_REPLACING if focus is REPLACING else TRUST_HEALTH
     wanted = kinds_for(layout, focus.kinds)
     known = FIRST_KINDS if layout.revision == FIRST else KINDS
     kinds = tuple(
-        kind for kind in known if dice.chance(KIND_IN_FOCUS if kind in wanted else others)
+        kind for kind in known if dice.chance(KIND_IN_FOCUS if kind in wanted else unfocused)
     )
     return Mix(
         focus=focus,
@@ -368,14 +400,14 @@ def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
         faults=tuple(
             fault
             for fault in FAULTS
-            if dice.chance(FAULT_IN_FOCUS if fault in focus.faults else others)
+            if dice.chance(FAULT_IN_FOCUS if fault in focus.faults else unfocused)
         ),
-        slow=frozenset(dice.sample(focus.messages, dice.randint(1, 5))),
-        loss=dice.choice((0.0, 0.0, 0.03, 0.1)),
-        delay=dice.choice((0.0, 0.03, 0.15)),
-        repetition=dice.choice((0.0, 0.02, 0.1)),
-        ticking=dice.choice((0.01, 0.03, 0.06)),
-        lingering=dice.choice((0.0, 0.2, 0.4)),
+        slow=frozenset(dice.sample(focus.messages, dice.randint(1, MOST_SLOW_KINDS))),
+        loss=dice.choice(LOSS_RATES),
+        delay=dice.choice(DELAY_RATES),
+        repetition=dice.choice(REPETITION_RATES),
+        ticking=dice.choice(TICK_RATES),
+        lingering=dice.choice(LINGERING_RATES),
         is_reckless=dice.chance(RECKLESS),
         opening=kinds_for(layout, focus.opening),
         trusts_health="health" in kinds and dice.chance(trusting),
@@ -383,7 +415,10 @@ def draw_mix(dice: Dice, focus: Focus, layout: Layout) -> Mix:
 
 
 def with_later_options(plan: Serve, truth: Truth, dead: Collection[Address]) -> Serve:
-    """Draw whether the last liveness phase of a run has an idle cluster, or a busy one."""
+    """Draw the options of a run's last liveness phase that not every revision has to pass.
+
+    For example, the cluster may have to heal while it is idle, or while clients keep it busy.
+    """
     if not truth.terms.is_live_when_idle_or_busy:
         return plan
     # With dice of their own, so that a seed has the same faults under the terms of any revision.

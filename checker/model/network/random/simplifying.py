@@ -7,6 +7,9 @@ variants of that run, each simpler in one respect, and keeps every variant that 
 A variant sends other messages than the original, with other names, numbers and contents. So a
 delivery does not name its message by content, but by cause, as in "the `Replicate` to b2 that step
 9 has sent". That description stays right when the offsets or the requests are renumbered.
+
+A run's *script* is the list of its actions, and each entry is a *line*. A *phase without faults*,
+in which liveness is checked, is a single line (`Serve`), which draws its own steps from a seed.
 """
 
 from collections import Counter
@@ -51,6 +54,12 @@ OTHER_PHASES = 12
 LONG = 100
 """A run of more steps is first made shorter, because every other variant then costs less."""
 PLAIN_KEYS = (b"k", b"a", b"b")
+"""The keys that are tried in the place of a drawn one, the plainest first."""
+BEGINNINGS = (16, 8, 4, 2)
+"""The beginnings of a run that are tried with another phase: its first 1/16, 1/8 and so on."""
+ROUND_TIMES_MS = (10, 100, 1_000)
+MOST_SPARES = 2
+"""A smaller cluster is tried with up to so many brokers beyond the replicas of one segment."""
 
 
 class Move(NamedTuple):
@@ -78,12 +87,13 @@ class Variant(NamedTuple):
         for step, message, place, cause, rank in self.moves:
             line: Line = step, message
             if isinstance(step, Deliver | Drop):
-                alike = [it for it in sent_by.get(cause, ()) if _is_alike(it.id, step.id)]
+                alike = [sent for sent in sent_by.get(cause, ()) if _is_alike(sent.id, step.id)]
+                # If the cause no longer sends it, `take_loosely` looks for a similar message.
                 if rank < len(alike):
                     line = replace(step, id=alike[rank].id), alike[rank].message
             count = len(player.played)
             take_loosely(player, [line], kept)
-            sent_by[place] = [sent for each in player.played[count:] for sent in each.sent]
+            sent_by[place] = [sent for played in player.played[count:] for sent in played.sent]
 
     def play(self, roles: Roles, *, judges_messages: bool = False) -> Run:
         """Play the variant up to its first violation. Raises ModelError if a role misbehaves."""
@@ -95,6 +105,7 @@ class Variant(NamedTuple):
 
 
 def _is_alike(one: MessageId, other: MessageId) -> bool:
+    """Return whether two messages are of the same kind, and travel on the same link."""
     return (one.sender, one.to, one.kind) == (other.sender, other.to, other.kind)
 
 
@@ -103,21 +114,27 @@ def played_by_line(run: Run) -> list[list[Played]]:
 
     A phase without faults has many. An action has one, or none if its role has raised an error.
     """
-    played, at = run.player.played, 0
+    played = run.player.played
     stretches = []
+    start = 0
     for index, line in enumerate(run.script):
-        end = at + 1
-        if isinstance(line, Serve):
-            following = run.script[index + 1 : index + 2]
-            later = (it for it in range(at, len(played)) if played[it].action is following[0])
-            end = next(later, len(played)) if following else len(played)
-        stretches.append(played[at:end])
-        at = end
+        if not isinstance(line, Serve):
+            end = start + 1
+        elif index + 1 == len(run.script):
+            end = len(played)
+        else:
+            # The phase lasts until the step that plays the very action of the next line.
+            next_line = run.script[index + 1]
+            later = (at for at in range(start, len(played)) if played[at].action is next_line)
+            end = next(later, len(played))
+        stretches.append(played[start:end])
+        start = end
     return stretches
 
 
 def variant_of(run: Run) -> Variant:
     """Return the variant that plays a run again."""
+    # For each message that was sent so far, the `cause` and the `rank` of a move that delivers it.
     causes: dict[MessageId, tuple[int, int]] = {}
     moves = []
     for place, (line, stretch) in enumerate(zip(run.lines(), played_by_line(run), strict=True)):
@@ -125,7 +142,7 @@ def variant_of(run: Run) -> Variant:
         cause = causes.get(step.id, ()) if isinstance(step, Deliver | Drop) else ()
         moves.append(Move(step, message, place, *cause))
         ranks: Counter[tuple[Address, Address, str]] = Counter()
-        for message_id, _ in (sent for each in stretch for sent in each.sent):
+        for message_id, _ in (sent for played in stretch for sent in played.sent):
             link = message_id.sender, message_id.to, message_id.kind
             causes[message_id] = place, ranks[link]
             ranks[link] += 1
@@ -181,6 +198,7 @@ class Simplifier:
     def _try(self, variant: Variant) -> bool:
         """Play a variant, and keep it as the best if it still fails. Return whether it is kept."""
         run = self._attempt(variant) if self._has_budget() and variant != self._best else None
+        # A variant may play as the best one does, when its changes turn out to be impossible.
         if run is None or (found := variant_of(run)) == self._best:
             return False
         self.run, self._best = run, found
@@ -193,6 +211,7 @@ class Simplifier:
                 pass
 
     def _remove_steps(self) -> None:
+        """Remove stretches of moves for as long as the rest still fails (delta debugging)."""
         Shrinker(self._best.moves, self._try_moves, self._has_budget).shrink()
 
     def _try_moves(self, moves: Sequence[Move]) -> Sequence[Move] | None:
@@ -229,6 +248,7 @@ def _with_effect_earlier(moves: Sequence[Move], cause: int, effect: int) -> Sequ
 
 def _with_cause_later(moves: Sequence[Move], cause: int, effect: int) -> Sequence[Move]:
     """Move the chain of moves that contains `cause` down, to just before the delivery `effect`."""
+    # Go back to the first move of the unbroken chain of effects that `cause` belongs to.
     start = cause
     while (earlier := moves[start].cause) is not None and _end_of_effects(moves, earlier) > cause:
         start = earlier
@@ -244,10 +264,10 @@ def _with_cause_later(moves: Sequence[Move], cause: int, effect: int) -> Sequenc
 def _mapped(value: Any, change: Callable[[Any], Any]) -> Any:  # noqa: ANN401 - any part of an action
     """Apply `change` to a value and to everything in it, the innermost parts first."""
     if is_dataclass(value) and not isinstance(value, type):
-        parts = {it.name: _mapped(getattr(value, it.name), change) for it in fields(value)}
+        parts = {part.name: _mapped(getattr(value, part.name), change) for part in fields(value)}
         value = replace(value, **parts)
     elif isinstance(value, tuple | frozenset):
-        make = getattr(value, "_make", type(value))
+        make = getattr(value, "_make", type(value))  # a named tuple is built by `_make`
         value = make(_mapped(each, change) for each in value)
     return change(value)
 
@@ -259,7 +279,11 @@ def _changed(moves: Sequence[Move], change: Callable[[Any], Any]) -> list[Move]:
 
 def _renamed(moves: Sequence[Move], names: Mapping[Any, Any]) -> list[Move]:
     """Replace the names of nodes, clients or keys in some moves."""
-    return _changed(moves, lambda it: names.get(it, it) if isinstance(it, str | bytes) else it)
+
+    def renamed(value: object) -> object:
+        return names.get(value, value) if isinstance(value, str | bytes) else value
+
+    return _changed(moves, renamed)
 
 
 def _mentions(moves: Sequence[Move]) -> Counter[str]:
@@ -280,7 +304,8 @@ def _with_nodes_in_order(variant: Variant) -> Variant:
     layout, mentioned = variant.layout, list(_mentions(variant.moves))
     names: dict[Address, Address] = {}
     for group in (layout.frontends, layout.coordinators):
-        names.update(zip((it for it in mentioned if it in group), group, strict=False))
+        acting = [name for name in mentioned if name in group]
+        names.update(zip(acting, group, strict=False))
     return Variant(layout, _renamed(variant.moves, names))
 
 
@@ -293,13 +318,14 @@ def _with_requests_in_order(variant: Variant) -> Variant:
     def renumbered(value: object) -> object:
         if not isinstance(value, RequestId):
             return value
-        numbers = sorted({it.number for it in requests if it.client == value.client})
+        numbers = sorted({other.number for other in requests if other.client == value.client})
         return value._replace(number=numbers.index(value.number) + 1)
 
     return Variant(variant.layout, _renamed(_changed(variant.moves, renumbered), names))
 
 
 def _with_step(variant: Variant, index: int, step: Action | Serve) -> Variant:
+    """Return a variant in which the move at `index` takes another step."""
     moves = list(variant.moves)
     moves[index] = moves[index]._replace(step=step)
     return Variant(variant.layout, moves)
@@ -313,9 +339,10 @@ def _with_other_phases(variant: Variant) -> Iterator[Variant]:
     """
     moves = variant.moves[:-1]
     if len(moves) > SHORT and isinstance((last := variant.moves[-1]).step, Serve):
-        for length in (len(moves) // share for share in (16, 8, 4, 2)):
+        for length in (len(moves) // share for share in BEGINNINGS):
             for seed in range(OTHER_PHASES):
                 plan = replace(last.step, seed=seed)
+                # Every other phase is quiet, which gives a simpler run if it fails too.
                 if seed % 2 == 0:
                     plan = replace(plan, kinds=(), busy_rounds=0, keeps_writing=False)
                 yield Variant(variant.layout, [*moves[:length], last._replace(step=plan)])
@@ -327,23 +354,27 @@ def _quieter_phases(variant: Variant) -> Iterator[Variant]:
     quiet |= {option.name: False for option in fields(Serve) if option.default is False}
     for index, move in enumerate(variant.moves):
         if isinstance(plan := move.step, Serve):
+            # First all options are turned off at once, and then each by itself.
             plans = [replace(plan, **quiet)]
             plans += (replace(plan, **{name: value}) for name, value in quiet.items())
             plans.append(replace(plan, busy_rounds=min(plan.busy_rounds, 1)))
             plans.append(replace(plan, names=plan.names[:1]))
-            yield from (_with_step(variant, index, it) for it in dict.fromkeys(plans))
+            yield from (_with_step(variant, index, quieter) for quieter in dict.fromkeys(plans))
 
 
 def _plainer_steps(variant: Variant) -> Iterator[Variant]:
     """Yield variants with fewer duplicates, suspects, records or keys, or with rounder times."""
     keys: dict[bytes, None] = {}
     for index, move in enumerate(variant.moves):
-        yield from (_with_step(variant, index, it) for it in _plainer_actions(move.step))
+        yield from (_with_step(variant, index, action) for action in _plainer_actions(move.step))
         if isinstance(move.step, Ask) and isinstance(move.step.operation, Produce):
-            keys.update((it.key, None) for it in move.step.operation.records if it.key is not None)
+            records = move.step.operation.records
+            keys.update((record.key, None) for record in records if record.key is not None)
     for key in keys:
+        # A key only ever becomes plainer, so that two keys cannot take turns for ever.
         plainer = PLAIN_KEYS[: PLAIN_KEYS.index(key)] if key in PLAIN_KEYS else PLAIN_KEYS
-        yield from (Variant(variant.layout, _renamed(variant.moves, {key: it})) for it in plainer)
+        for new_key in plainer:
+            yield Variant(variant.layout, _renamed(variant.moves, {key: new_key}))
 
 
 def _plainer_actions(step: Action | Serve) -> Iterator[Action]:
@@ -354,9 +385,9 @@ def _plainer_actions(step: Action | Serve) -> Iterator[Action]:
         case Deliver(is_old=True):
             yield replace(step, is_old=False)
         case Fire(node, suspects):
-            yield from (Fire(node, suspects - {each}) for each in sorted(suspects))
+            yield from (Fire(node, suspects - {broker}) for broker in sorted(suspects))
         case Elapse(ms):
-            yield from (Elapse(each) for each in (10, 100, 1_000) if each < ms)
+            yield from (Elapse(shorter) for shorter in ROUND_TIMES_MS if shorter < ms)
         case Ask(operation=Produce(topic, records)) if len(records) > 1:
             half = len(records) // 2
             for fewer in (records[:1], records[:half], records[half:], records[1:], records[:-1]):
@@ -384,10 +415,12 @@ def _placements(layout: Layout, variant: Variant) -> Iterator[Variant]:
     old = [disk.broker for disk in variant.layout.settings.first_disks]
     count, mentions = len(layout.settings.first_disks), _mentions(variant.moves)
     busiest = sorted(old, key=lambda broker: -mentions[broker])
-    chosen = (it for some in combinations(busiest, count) for it in permutations(some))
+    assignments = (order for some in combinations(busiest, count) for order in permutations(some))
     tried = set()
-    for kept in (old[:count], *islice(chosen, MOST_RENAMINGS)):
-        renaming = zip([*kept, *(it for it in old if it not in kept)], old, strict=True)
+    for kept in (old[:count], *islice(assignments, MOST_RENAMINGS)):
+        # The kept brokers get the first names, which are those of the smaller cluster.
+        dropped = [broker for broker in old if broker not in kept]
+        renaming = zip([*kept, *dropped], old, strict=True)
         names = {was: now for was, now in renaming if mentions[was]}
         if (key := frozenset(names.items())) not in tried:
             tried.add(key)
@@ -397,28 +430,44 @@ def _placements(layout: Layout, variant: Variant) -> Iterator[Variant]:
 def _smaller_clusters(variant: Variant) -> Iterator[Variant]:
     """Yield variants with fewer nodes, topics or replicas, or with offsets that begin at 0."""
     layout, moves = variant
-    settings = layout.settings
-    for role in ("frontends", "coordinators"):
-        group = getattr(layout, role)
-        for gone, heir in permutations(group, 2):
-            # The last name is the one that disappears.
-            names = {group[-1]: gone, gone: gone if heir == group[-1] else heir}
-            fewer: dict[str, Any] = {role: group[:-1]}
-            yield Variant(replace(layout, **fewer), _renamed(moves, names))
+    yield from _with_merged_nodes(variant)
     yield from _with_fewer_vnodes(variant)
-    for disk in layout.newcomers:
-        others = tuple(it for it in layout.newcomers if it != disk)
+    for newcomer in layout.newcomers:
+        others = tuple(disk for disk in layout.newcomers if disk != newcomer)
         yield Variant(replace(layout, newcomers=others), moves)
     for topic in layout.topics:
         yield from _with_simpler_topic(variant, topic)
+    yield from _with_fewer_brokers(variant)
+
+
+def _with_merged_nodes(variant: Variant) -> Iterator[Variant]:
+    """Yield variants in which one frontend or coordinator, the heir, also does another's work."""
+    layout, moves = variant
+    for role in ("frontends", "coordinators"):
+        group = getattr(layout, role)
+        last = group[-1]
+        for gone, heir in permutations(group, 2):
+            # The last name has to disappear, so its node takes the name that has become free. If
+            # f2 inherits from f1 among three frontends, f1 becomes f2, and f3 becomes f1.
+            names = {last: gone, gone: gone if heir == last else heir}
+            fewer: dict[str, Any] = {role: group[:-1]}
+            yield Variant(replace(layout, **fewer), _renamed(moves, names))
+
+
+def _with_fewer_brokers(variant: Variant) -> Iterator[Variant]:
+    """Yield variants with fewer replicas, or with as many replicas and fewer brokers."""
+    layout = variant.layout
+    settings = layout.settings
     # Two replicas come last, because most readers think of a majority as two of three.
     counts = (1, 3, 2) if settings.replicas > 3 else (1,)  # noqa: PLR2004 - see above
     for replicas in dict.fromkeys((*counts, settings.replicas)):
-        most = len(settings.first_disks) - (replicas == settings.replicas)
-        for brokers in range(replicas, min(most, replicas + 2) + 1):
+        most = len(settings.first_disks)
+        if replicas == settings.replicas:
+            most -= 1  # otherwise the cluster would be no smaller
+        for brokers in range(replicas, min(most, replicas + MOST_SPARES) + 1):
             disks = settings.first_disks[:brokers]
             kept = {disk.broker for disk in disks}
-            racks = Map(it for it in settings.attributes.items() if it[0] in kept)
+            racks = Map((name, rack) for name, rack in settings.attributes.items() if name in kept)
             for smaller in _with_settings(
                 layout, replicas=replicas, first_disks=disks, attributes=racks
             ):
@@ -442,12 +491,13 @@ def _with_simpler_topic(variant: Variant, topic: OldTopic) -> Iterator[Variant]:
     """Yield variants without a topic, or in which its offsets or segment numbers begin lower."""
     layout, moves = variant
 
-    def with_topic(*topics: OldTopic) -> Layout:
-        kept = (topics if each == topic else (each,) for each in layout.topics)
-        return replace(layout, topics=tuple(each for some in kept for each in some))
+    def with_topic(new: OldTopic) -> Layout:
+        return replace(layout, topics=tuple(new if old == topic else old for old in layout.topics))
 
     if len(layout.topics) > 1:
-        yield Variant(with_topic(), moves)
+        others = tuple(other for other in layout.topics if other != topic)
+        yield Variant(replace(layout, topics=others), moves)
+    # The start 1 is tried too, because a bug may need offsets that do not begin at 0.
     for start in range(min(topic.next_offset, 2)):
         shifted = _with_offsets_from(moves, topic.next_offset, start)
         yield Variant(with_topic(replace(topic, next_offset=start)), shifted)
@@ -477,10 +527,11 @@ def _plainer_settings(variant: Variant) -> Iterator[Variant]:
     """Yield variants in which one more setting, or one more part of a policy, has its default."""
     layout, moves = variant
     settings = layout.settings
+    of_the_size = {"replicas", "tokens", "first_ring"}  # `_smaller_clusters` reduces these
     changes: list[dict[str, Any]] = [
-        {it.name: it.default}
-        for it in fields(Settings)
-        if it.default is not MISSING and it.name not in {"replicas", "tokens", "first_ring"}
+        {setting.name: setting.default}
+        for setting in fields(Settings)
+        if setting.default is not MISSING and setting.name not in of_the_size
     ]
     for name, policy in sorted(settings.policies.items()):
         others = settings.policies.delete(name)
@@ -489,17 +540,23 @@ def _plainer_settings(variant: Variant) -> Iterator[Variant]:
         for plainer in _with_settings(layout, policies=others, default_policy=policy):
             yield Variant(plainer, unbound)
         changes.append({"policies": others})
-        changes += ({"policies": others.set(name, it)} for it in _plainer_policies(policy))
-    changes += ({"default_policy": it} for it in _plainer_policies(settings.default_policy))
+        changes += (
+            {"policies": others.set(name, simpler)} for simpler in _plainer_policies(policy)
+        )
+    changes += (
+        {"default_policy": simpler} for simpler in _plainer_policies(settings.default_policy)
+    )
     for change in changes:
         for plainer in _with_settings(layout, **change):
-            is_placed_anew = not change.keys().isdisjoint({"attributes", "default_policy"})
-            yield from (
-                _placements(plainer, variant) if is_placed_anew else [Variant(plainer, moves)]
-            )
+            if change.keys().isdisjoint({"attributes", "default_policy"}):
+                yield Variant(plainer, moves)
+            else:
+                # These two settings decide where copies go, so the brokers may swap their parts.
+                yield from _placements(plainer, variant)
 
 
 def _binds_a_policy(step: Action | Serve) -> bool:
+    """Return whether a step is a request that binds a topic to a policy."""
     return isinstance(step, Ask) and isinstance(step.operation, BindTopicPolicy)
 
 

@@ -45,6 +45,20 @@ ECHO_RATES = (0, 0, 0.1, 0.3)
 MOST_ECHOED = 12
 """After a node has got so many messages for one request, none of them is echoed any more."""
 
+# The exact values in this module are guesses. An entry listed twice is twice as likely.
+CAPACITIES = (2, 4, 8)  # messages between two ticks; few enough that a burst has to queue
+HELD_FACTOR_IF_RARE = 2  # for a kind that is new in the run, or that stores send to each other
+HELD_FACTOR_IF_COMMON = 0.5  # most are queries and views; held often, they would stop each request
+SPARED_BROKERS = (0, 0, 1, 2)  # they still get a held kind, so that the replicas come to differ
+CALM_BLOCK = 0.75  # not always, or no message of a run's preparations would ever be held
+OLDER_HELD_AT_TAKE_OVER = (0, 0.5, 1, 1)  # the shares of the messages in flight that are held
+NEWEST_HELD_AT_TAKE_OVER = (0, 0, 0.5, 1)  # lower, so that the effects of the last step unfold
+KINDS_REPEATED = (2, 4, 8)  # most duplicates do nothing, so several are tried at once
+REPEATED_OF_A_KIND = (1, 2)  # two can arrive in the wrong order
+REPEATED_OF_A_POTENT_KIND = 3  # one for each replica of a usual segment
+WEIGHT_OF_POTENT_KIND = 4  # against 1 for a kind that has changed no durable state
+REPEAT_AFTER_REQUEST_ENDED = 0.05  # a frontend mostly ignores such a reply
+
 Link = tuple[Address, Address]
 
 
@@ -60,12 +74,13 @@ class Traffic:
         """The kinds of messages that are held often."""
         self.script: list[Action | Serve] = []
         self.held: list[MessageId] = []
+        """The messages in flight that wait for `release`, oldest first."""
         self.cut: set[Link] = set()
         """The links whose messages are all held."""
         minority = (player.truth.settings.replicas - 1) // 2
         self.lagging = dice.sample(self.brokers, minority) if dice.chance(LAGGING_RUNS) else []
         """Brokers that hear little from other stores, so that a majority has no copy to spare."""
-        self.capacity = dice.choice((2, 4, 8)) if dice.chance(NARROW_RUNS) else None
+        self.capacity = dice.choice(CAPACITIES) if dice.chance(NARROW_RUNS) else None
         """How many messages a link carries between two ticks."""
         self._carried: Counter[Link] = Counter()
         self._holding = dice.choice(HOLDING_RATES)
@@ -73,7 +88,7 @@ class Traffic:
         self._echoing = dice.choice(ECHO_RATES)
         self._moving: list[MessageId] = []
         """The messages in flight that are not held."""
-        self._fates: dict[str, Collection[Address]] = {}
+        self._held_from: dict[str, Collection[Address]] = {}
         """For each kind of message, the receivers that it does not reach for now."""
         self._of_kind: defaultdict[str, list[MessageId]] = defaultdict(list)
         """All messages that were sent to a node so far, by their kind."""
@@ -91,8 +106,9 @@ class Traffic:
         if isinstance(action, Deliver) and self._has_written(played):
             self._potent.add(action.id.kind)
         for message_id, _ in played.sent:
-            is_inner = message_id.to in nodes and message_id.sender in nodes
-            is_held = is_inner and self._is_held(message_id)
+            # To hold a client's request or its reply would only waste the request.
+            is_between_nodes = message_id.to in nodes and message_id.sender in nodes
+            is_held = is_between_nodes and self._is_held(message_id)
             (self.held if is_held else self._moving).append(message_id)
             if message_id.to in nodes:
                 self._of_kind[message_id.kind].append(message_id)
@@ -115,10 +131,11 @@ class Traffic:
         for action in actions:
             self.do(action)
         fresh = {envelope.id for played in self.player.played[-1:] for envelope in played.sent}
-        older, newer = self.dice.choice((0, 0.5, 1, 1)), self.dice.choice((0, 0, 0.5, 1))
+        older_rate = self.dice.choice(OLDER_HELD_AT_TAKE_OVER)
+        fresh_rate = self.dice.choice(NEWEST_HELD_AT_TAKE_OVER)
         self._moving, self.held = [], []
         for message_id in self.network.in_flight:
-            is_held = self.dice.chance(newer if message_id in fresh else older)
+            is_held = self.dice.chance(fresh_rate if message_id in fresh else older_rate)
             (self.held if is_held else self._moving).append(message_id)
         self.draw_anew()
 
@@ -152,12 +169,12 @@ class Traffic:
 
     def draw_anew(self) -> None:
         """Forget which kinds of messages are held, so that this is drawn anew."""
-        self._fates.clear()
+        self._held_from.clear()
 
     @contextmanager
     def mostly_calm(self) -> Iterator[None]:
-        """In three of four blocks, stop holding messages by kind, so that requests get through."""
-        was_calm, self._is_calm = self._is_calm, self.dice.chance(0.75)
+        """Mostly stop holding messages by kind in a `with` block, so that requests get through."""
+        was_calm, self._is_calm = self._is_calm, self.dice.chance(CALM_BLOCK)
         yield
         self._is_calm = was_calm
 
@@ -167,30 +184,30 @@ class Traffic:
         The first message of a kind decides to which receivers that kind is held from now on.
         Messages between stores, and kinds that are new in this run, are chosen more often.
         """
-        dice, (sender, to, kind, _) = self.dice, message_id
-        if kind not in self._fates:
-            # Most messages are questions and views. Held as often, they would stop each request.
-            is_deep = (sender in self.brokers and to in self.brokers) or kind not in self._of_kind
-            usual_rate = self._holding * (2 if is_deep else 0.5)
+        dice = self.dice
+        sender, to, kind = message_id.sender, message_id.to, message_id.kind
+        if kind not in self._held_from:
+            is_rare = (sender in self.brokers and to in self.brokers) or kind not in self._of_kind
+            usual_rate = self._holding * (HELD_FACTOR_IF_RARE if is_rare else HELD_FACTOR_IF_COMMON)
             rate = HOLDING_RATE_WHEN_SLOW if kind in self.slow else usual_rate
-            self._fates[kind] = self._draw_receivers() if dice.chance(rate) else ()
+            self._held_from[kind] = self._draw_receivers() if dice.chance(rate) else ()
         if to in self.lagging and sender in self.brokers and dice.chance(HELD_WHEN_LAGGING):
             return True
         if (sender, to) in self.cut:
             return True
-        return not self._is_calm and to in self._fates[kind] and dice.chance(HELD_OF_A_KIND)
+        return not self._is_calm and to in self._held_from[kind] and dice.chance(HELD_OF_A_KIND)
 
     def _draw_receivers(self) -> Collection[Address]:
         """Draw the nodes that a held kind does not reach: all, or all but one or two brokers."""
-        spared = self.dice.choices(self.brokers, k=self.dice.one_of((0, 0, 1, 2)))
+        spared = self.dice.choices(self.brokers, k=self.dice.one_of(SPARED_BROKERS))
         return self.network.nodes.keys() - spared
 
     def some_of_a_kind(self, messages: Sequence[MessageId], most: int) -> list[MessageId]:
         """Draw one of the kinds among some messages, and then messages of that kind."""
         if not messages:
             return []
-        kind = self._draw_kind({each.kind for each in messages})
-        return self._some([each for each in messages if each.kind == kind], most)
+        kind = self._draw_kind({message.kind for message in messages})
+        return self._some([message for message in messages if message.kind == kind], most)
 
     def release(self, messages: Iterable[MessageId]) -> None:
         """Let held messages arrive, with all that they cause."""
@@ -204,17 +221,20 @@ class Traffic:
     def repeat_some(self, to: Address | None) -> set[Address]:
         """Let some old messages arrive once more, at one node or at any. Return the receivers."""
         chosen = []
-        for _ in range(self.dice.choice((2, 4, 8)) if self._of_kind else 0):
-            old = self._of_kind[self._draw_kind(self._of_kind)]
-            old = [each for each in old if to in (None, each.to) and self._is_awaited(each)]
-            chosen += self._some(old, self.dice.choice((1, 2)))
+        draws = self.dice.choice(KINDS_REPEATED) if self._of_kind else 0
+        for _ in range(draws):
+            of_kind = self._of_kind[self._draw_kind(self._of_kind)]
+            fitting = [old for old in of_kind if to in (None, old.to) and self._is_awaited(old)]
+            chosen += self._some(fitting, self.dice.choice(REPEATED_OF_A_KIND))
         self._repeat(chosen)
-        return {each.to for each in chosen}
+        return {message_id.to for message_id in chosen}
 
     def repeat_each_kind(self) -> None:
         """Deliver again a few old messages of each kind that has changed a node's durable state."""
-        kinds = sorted(self._potent)
-        self._repeat([each for kind in kinds for each in self._some(self._of_kind[kind], 3)])
+        chosen = []
+        for kind in sorted(self._potent):
+            chosen += self._some(self._of_kind[kind], REPEATED_OF_A_POTENT_KIND)
+        self._repeat(chosen)
 
     def _repeat(self, messages: Sequence[MessageId]) -> None:
         """Deliver these old messages again in a random order, and then all that they cause."""
@@ -244,12 +264,13 @@ class Traffic:
         request = getattr(network.sent[message_id], "request", None)
         truth = self.player.truth
         call = truth.calls.get(truth.origin_of(request)) if request else None
-        return call is None or call.result is None or self.dice.chance(0.05)
+        return call is None or call.result is None or self.dice.chance(REPEAT_AFTER_REQUEST_ENDED)
 
     def _draw_kind(self, kinds: Iterable[str]) -> str:
         """Draw a kind of message, however rare. Those that change durable state are more likely."""
         ordered = sorted(kinds)
-        return self.dice.choices(ordered, [4 if it in self._potent else 1 for it in ordered])[0]
+        weights = [WEIGHT_OF_POTENT_KIND if kind in self._potent else 1 for kind in ordered]
+        return self.dice.choices(ordered, weights)[0]
 
     def _some(self, messages: Sequence[MessageId], most: int) -> list[MessageId]:
         """Draw up to `most` of these messages, in a random order."""

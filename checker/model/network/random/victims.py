@@ -10,6 +10,12 @@ from malachi_model.checker.model.network.random.mixes import Dice, Mix
 from malachi_model.checker.model.network.simulator.actions import DamageCopy, LoseDisk, Stop
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
+# Each probability has its reason beside it, but the exact values are guesses.
+NEW_VICTIM = 0.7  # otherwise the last broker is hit again, perhaps while it is still recovering
+ANY_BROKER = 0.2  # otherwise a replica of some segment, since only replicas have records to lose
+NEWEST_SEGMENT = 0.6  # the last listed segment is often the active one, where the races are
+NEWEST_COPY = 0.5  # likewise; damage to an older copy tests healing
+
 
 class Victims:
     """Draws brokers, and the losses that they may have now."""
@@ -23,16 +29,16 @@ class Victims:
 
     def broker(self) -> Broker:
         """Draw a broker. Faults often hit the same one again."""
-        if self._last is None or self.dice.chance(0.7):
+        if self._last is None or self.dice.chance(NEW_VICTIM):
             self._last = self._new_broker()
         return self._last
 
     def _new_broker(self) -> Broker:
         """Draw a broker, mostly from the replicas of a recent segment, above all its primary."""
         segments = list(self.player.truth.listed())
-        if not segments or self.dice.chance(0.2):
+        if not segments or self.dice.chance(ANY_BROKER):
             return self.dice.choice(self.network.layout.brokers)
-        segment = segments[-1] if self.dice.chance(0.6) else self.dice.choice(segments)
+        segment = segments[-1] if self.dice.chance(NEWEST_SEGMENT) else self.dice.choice(segments)
         return self.dice.choice((segment.primary, *segment.replicas)).broker
 
     def unlisted(self) -> list[Broker]:
@@ -56,7 +62,7 @@ class Victims:
         copies = sorted(self.network.store_of(broker).copies)
         if not copies or broker in self.network.stopped:
             return None
-        segment_id = copies[-1] if self.dice.chance(0.5) else self.dice.choice(copies)
+        segment_id = copies[-1] if self.dice.chance(NEWEST_COPY) else self.dice.choice(copies)
         return DamageCopy(broker, segment_id) if self._may_lose(broker, segment_id) else None
 
     def _may_lose(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
