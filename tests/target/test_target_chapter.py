@@ -124,6 +124,7 @@ def test_the_printed_hash_is_the_portable_hash():
 def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
     assert f"After {service.RECOVERY_ROUNDS} rounds" in TEXT
     assert f"After `grace` and {service.BACKLOG_ROUNDS} more rounds" in TEXT
+    assert f"healing gets {service.ROUNDS_PER_CHUNK} more rounds" in TEXT
     assert f"up to {service.TRIES_AFTER_EXPIRY} attempts" in TEXT
     assert f"within {service.HEALTH_CHECKS} requests" in TEXT
     assert f"up to {max(service.CROWDS)} producers" in TEXT

@@ -8,9 +8,7 @@ import pytest
 from malachi_model.checker.model.defects.target.load_arrangements import busy_healing
 from malachi_model.checker.model.network.playing.forks import forked
 from malachi_model.checker.model.network.playing.player import Player
-from malachi_model.checker.model.network.playing.service import BACKLOG_ROUNDS, Serve
 from malachi_model.checker.model.network.playing.stage import (
-    TOPIC,
     Stage,
     batch,
     kind,
@@ -20,7 +18,6 @@ from malachi_model.checker.model.network.random.mixes import HEALING, Dice, draw
 from malachi_model.checker.model.network.random.random_runs import play_script, play_seed
 from malachi_model.checker.model.network.random.victims import Victims
 from malachi_model.checker.model.network.simulator.actions import (
-    DamageCopy,
     Deliver,
     LoseDisk,
     MessageId,
@@ -34,7 +31,6 @@ from malachi_model.checker.versions.recorded_rules import current_sources
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.target import store
-from malachi_model.reference.target.messages import Tail
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
 from testbed.checkouts import ROOT
@@ -162,45 +158,6 @@ def test_a_scripted_run_demands_no_more_than_the_revision_promises():
 
     assert busy_healing.script_for_harm(Roles())[-1].heals_under_load
     assert not earlier.play_for_harm(roles_in(2)).broken
-
-
-def healing_one_record(node, event):
-    """A store that takes only the first record of a sealed segment's tail."""
-    tail = getattr(event, "message", None)
-    if isinstance(tail, Tail) and tail.segment.seal is not None:
-        span = tail.span.between(tail.span.start, tail.span.start + 1)
-        event = replace(event, message=replace(tail, span=span))
-    return store.step(node, event)
-
-
-def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
-    stage = Stage(small_layout(), replace(Roles(), store=healing_one_record))
-    stage.produce("a")
-    stage.produce("b", lose=kind("Replicate", to=stage.brokers()[2]))
-    stage.roll(lose=kind("Tail"))
-    segment = stage.segment()
-    disk = segment.replicas[1]
-    stage.do(DamageCopy(disk.broker, segment.id))
-
-    while not stage.network.store_of(disk.broker).copies[segment.id].span.records:
-        stage.tick("c1", lose=kind("Tail", to=stage.brokers()[2]))
-    assert stage.truth.copy_on(disk, segment) is None
-    assert stage.truth.copy_on(segment.replicas[2], segment).span.end < segment.seal.end
-
-    stage.coordinate(lose=kind("Tail", to=stage.brokers()[2]))
-    assert stage.truth.is_whole(disk, segment)
-    assert not stage.truth.damaged
-
-
-@pytest.mark.slow
-def test_healing_that_keeps_making_progress_may_take_longer_than_its_deadline():
-    stage = Stage(small_layout(healing_patience=1), replace(Roles(), store=healing_one_record))
-    for number in range(BACKLOG_ROUNDS + 10):
-        stage.produce(str(number))
-    stage.roll()
-    stage.do(DamageCopy(stage.brokers()[1], stage.segment().id))
-
-    assert stage.end_faults(Serve(0, (TOPIC,), busy_rounds=0, demands_causes=False))
 
 
 @pytest.mark.slow

@@ -37,13 +37,17 @@ from malachi_model.checker.model.network.invariants.operator_invariants import (
     no_needed_copy_is_removed,
     the_brokers_change_only_as_an_operator_asked,
 )
+from malachi_model.checker.model.network.invariants.partial_healing import (
+    partly_healed_after,
+    sealed_lengths,
+    writes_between,
+)
 from malachi_model.checker.model.network.invariants.terms import terms_of
 from malachi_model.checker.model.network.invariants.truth import (
     Breach,
     Call,
     Listing,
     Truth,
-    is_partly_healed,
     next_listing,
     with_membership,
     with_new_records,
@@ -52,9 +56,9 @@ from malachi_model.checker.model.network.simulator.actions import Ask, DamageCop
 from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
-from malachi_model.reference.target.messages import CheckHealth, Health, Message, Response, Status
-from malachi_model.reference.target.store import Copy, Store
-from malachi_model.reference.target.values import Address, Disk, RequestId, Segment, Span
+from malachi_model.reference.target.messages import CheckHealth, Health, Message, Response
+from malachi_model.reference.target.store import Store
+from malachi_model.reference.target.values import Address, RequestId, Segment, Span
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.values import replace
 
@@ -194,19 +198,17 @@ class Judge:
                 self.written[segment_id] = with_new_records(self.written.get(segment_id), span)
             segment = self.truth.topic(segment_id.range_id.topic).segment(segment_id)
             if segment is not None:
-                self._follow_damage(after.disk, segment, new.get(segment_id))
+                self._follow_healing(before, after, segment)
                 yield from breaches_of(COPY_INVARIANTS, self.truth, segment)
                 if not is_loss and _has_all(before, segment) and not _has_all(after, segment):
                     removal = Removal(before.disk, segment, self.losses)
                     yield from breaches_of([no_needed_copy_is_removed], self.truth, removal)
 
-    def _follow_damage(self, disk: Disk, segment: Segment, copy: Copy | None) -> None:
-        """Keep a copy in `Truth.damaged` from its damage until it is first complete again."""
-        key = disk, segment.id
-        if copy is not None and copy.status is Status.DAMAGED:
-            self.truth.damaged |= {key}
-        elif key in self.truth.damaged and (copy is None or not is_partly_healed(copy, segment)):
-            self.truth.damaged -= {key}
+    def _follow_healing(self, before: Store, after: Store, segment: Segment) -> None:
+        """Update `Truth.partly_healed` after a store's step has changed its copy of a segment."""
+        if writes := [*writes_between(before, after, [segment.id])]:
+            truth, lengths = self.truth, sealed_lengths([segment])
+            truth.partly_healed = partly_healed_after(truth.partly_healed, writes, lengths)
 
     def _brokers_changed(self, vnode: Vnode) -> Iterator[Breach]:
         """Record and check a vnode's list of brokers, unless that version is already known."""

@@ -57,6 +57,9 @@ from malachi_model.spec.vocabulary import (
     VnodeId,
 )
 
+Copies = frozenset[tuple[Disk, SegmentId]]
+"""Some copies, each named by its disk and its segment."""
+
 
 class Breach(NamedTuple):
     """An invariant that does not hold, and the harm in words."""
@@ -116,10 +119,8 @@ class Truth:
     terms: Terms = CURRENT
     suspected: frozenset[Broker] = frozenset()
     """The brokers that some node has had a reason to suspect so far."""
-    damaged: frozenset[tuple[Disk, SegmentId]] = frozenset()
-    """The copies that a fault has damaged, and that healing has not made complete since."""
-    damageable: frozenset[tuple[Broker, SegmentId]] = frozenset()
-    """The copies that the faults of a scope can damage. A search has these, and not `damaged`."""
+    partly_healed: Copies = frozenset()
+    """The damaged copies that healing has begun to rebuild, and has not yet made complete."""
 
     def history(self, name: TopicName) -> Sequence[Listing]:
         """Return all versions of a topic's metadata. The first one is from before the run."""
@@ -172,13 +173,10 @@ class Truth:
         copy = store.copies.get(segment.id)
         if copy is None:
             return Copy(Span(segment.start))
-        # A design may heal a damaged copy in several steps. Until the last one, the fault is still
-        # the reason why the copy lacks records. A search does not remember whether the fault came,
-        # so it goes by `move`, which shows that healing has written to the copy.
-        was_hit = (disk, segment.id) in self.damaged or (
-            copy.move > 0 and (disk.broker, segment.id) in self.damageable
+        # Until a damaged copy is complete again, the fault is the reason why it lacks records.
+        is_damaged = copy.status is Status.DAMAGED or (
+            copy.status is not Status.REMOVED and (disk, segment.id) in self.partly_healed
         )
-        is_damaged = copy.status is Status.DAMAGED or (was_hit and is_partly_healed(copy, segment))
         return None if is_damaged else copy
 
     def is_whole(self, disk: Disk, segment: Segment) -> bool:
@@ -290,16 +288,6 @@ class Truth:
         """Return the ranges whose records make up a range's stream, oldest first."""
         block = self.block(range_id)
         return () if block is None else (*block.parents, range_id)
-
-
-def is_partly_healed(copy: Copy, segment: Segment) -> bool:
-    """Whether a copy that was damaged has only got back some records of a sealed segment.
-
-    In an active segment there is no such excuse: a copy that is no longer marked as damaged answers
-    fences again, so it has to have every record that it once confirmed.
-    """
-    is_short = segment.seal is not None and copy.span.end < segment.seal.end
-    return is_short and copy.status is not Status.REMOVED
 
 
 def as_cursor(cursor: Cursor | str) -> Cursor:

@@ -31,7 +31,9 @@ from typing import TypeVar
 from malachi_model.checker.model.network.invariants.batches import is_unavailable
 from malachi_model.checker.model.network.invariants.cost_invariants import RUN_COST_INVARIANTS
 from malachi_model.checker.model.network.invariants.judge import breaches_of
+from malachi_model.checker.model.network.invariants.partial_healing import HealingProgress
 from malachi_model.checker.model.network.invariants.service_invariants import (
+    AWAITING_HEALING,
     BACKLOG_INVARIANTS,
     Answered,
     Backlog,
@@ -93,6 +95,11 @@ LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
 """With lower settings, a frontend may give a request up before it has tried each way."""
 BACKLOG_ROUNDS = 20
 """Healing, retention and the sweep have to be done after the grace period and so many rounds."""
+ROUNDS_PER_CHUNK = 5
+"""Healing gets so many more rounds for each round in which an incomplete copy has grown.
+
+That is enough for a design that asks for the next chunk only after the default `healing_patience`.
+"""
 MOST_STEPS_BETWEEN_REQUESTS = 12
 """A request takes about so many messages, so the next one can begin at any point of it."""
 LOADS = (1, 2)
@@ -356,28 +363,22 @@ class Service:
         truth = self.truth
         backlog = Backlog(frozenset(self._segments()), self.live, self.network.now, truth.promised)
         grace = truth.settings.grace if truth.terms.has_grace_period else 0
-        rounds_left, seen = grace + BACKLOG_ROUNDS, self._partly_healed(backlog)
-        while rounds_left > 0:
+        deadline = deadline_of_healing = grace + BACKLOG_ROUNDS
+        progress = HealingProgress(truth, backlog.segments)
+        other_work = [each for each in BACKLOG_INVARIANTS if each not in AWAITING_HEALING]
+        for played in count():
             if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
                 return
+            if played == deadline_of_healing:
+                break
+            # Progress of healing is no reason to put off a seal or an expiry.
+            other_work = [it for it in other_work if any(breaches_of([it], truth, backlog))]
+            if played == deadline:
+                self._demand(other_work, backlog)
             play_round()
-            rounds_left -= 1
-            # A design that copies a few records at a time needs longer for a long segment. So the
-            # deadline begins again whenever an incomplete copy has a length that it has not had.
-            if progress := self._partly_healed(backlog) - seen:
-                rounds_left, seen = max(rounds_left, BACKLOG_ROUNDS), seen | progress
+            if progress.has_advanced():
+                deadline_of_healing += ROUNDS_PER_CHUNK
         self._demand(BACKLOG_INVARIANTS, backlog)
-
-    def _partly_healed(self, backlog: Backlog) -> set[tuple[Broker, SegmentId, int]]:
-        """Return the end of each copy that has some records of a sealed segment, but not all."""
-        return {
-            (broker, segment.id, copy.span.end)
-            for segment in self.truth.listed()
-            if segment.seal is not None and segment.id in backlog.segments
-            for broker, store in self.truth.stores.items()
-            if (copy := store.copies.get(segment.id)) is not None
-            and segment.start < copy.span.end < segment.seal.end
-        }
 
     def _segments(self) -> dict[SegmentId, Segment]:
         """Return all segments that there have been, in their latest form."""

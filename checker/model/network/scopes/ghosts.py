@@ -4,8 +4,8 @@ Many invariants are about the past, such as "no acknowledged record is lost". A 
 simply remember its past, as `judge.Judge` does, but a search has only the current state. So each
 state gets two *history variables* (or ghost variables), which the roles cannot read:
 
-- `facts` has all versions of the metadata, the records that were written, and how far clients were
-  told that each range reaches.
+- `facts` has all versions of the metadata, the records that were written, how far clients were told
+  that each range reaches, and which damaged copies healing has rebuilt only in part.
 - `calls` has each client's request, with its reply if there is one.
 
 Together with the stores, these two make up the `Truth` that the invariants take, so the search and
@@ -26,6 +26,12 @@ from malachi_model.checker.model.network.invariants.listing_invariants import (
     Change,
     latest_change,
 )
+from malachi_model.checker.model.network.invariants.partial_healing import (
+    Write,
+    partly_healed_after,
+    sealed_lengths,
+    writes_between,
+)
 from malachi_model.checker.model.network.invariants.service_invariants import (
     Answered,
     every_valid_request_succeeds,
@@ -33,13 +39,14 @@ from malachi_model.checker.model.network.invariants.service_invariants import (
 from malachi_model.checker.model.network.invariants.statements import statement_in
 from malachi_model.checker.model.network.invariants.truth import (
     Call,
+    Copies,
     Listing,
     Truth,
     next_listing,
     with_membership,
     with_new_records,
 )
-from malachi_model.checker.model.network.simulator.actions import Ask, DamageCopy
+from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
 from malachi_model.reference.target.messages import (
@@ -90,22 +97,38 @@ class Facts:
     promised: Map[RangeId, int]
     joined: frozenset[VnodeId]
     memberships: tuple[Membership, ...]
+    partly_healed: Copies
 
 
 def ghosts_of(truth: Truth) -> tuple[Facts, Calls]:
     """Return the history variables for the state that a run has reached."""
     listings = Map((name, tuple(history)) for name, history in truth.listings.items())
-    facts = Facts(listings, Map(truth.written), truth.promised, truth.joined, truth.memberships)
+    facts = Facts(
+        listings,
+        Map(truth.written),
+        truth.promised,
+        truth.joined,
+        truth.memberships,
+        truth.partly_healed,
+    )
     return facts, Map(truth.calls)
 
 
-def after_store_step(facts: Facts, store: Store) -> Facts:
-    """Return `facts` with any records that this store is the first to have written."""
+def after_store_step(facts: Facts, before: Store, after: Store) -> Facts:
+    """Return `facts` after a store's step, which may have written new records or healed a copy."""
     written = facts.written.update(
         (segment_id, with_new_records(facts.written.get(segment_id), copy.span))
-        for segment_id, copy in store.copies.items()
+        for segment_id, copy in after.copies.items()
     )
-    return replace(facts, written=written)
+    writes = writes_between(before, after, after.copies)
+    return after_writes(replace(facts, written=written), writes)
+
+
+def after_writes(facts: Facts, writes: Iterable[Write]) -> Facts:
+    """Return `facts` with the copies that are partly healed after a store has written to some."""
+    logs = (log for history in facts.listings.values() for log in history[-1].topic.logs.values())
+    lengths = sealed_lengths(segment for log in logs for segment in log.segments)
+    return replace(facts, partly_healed=partly_healed_after(facts.partly_healed, writes, lengths))
 
 
 class Listed(NamedTuple):
@@ -144,21 +167,13 @@ class Judges:
     """Checks the invariants on the states and the replies of one search."""
 
     def __init__(
-        self,
-        layout: Layout,
-        invariants: Invariants,
-        suspected: frozenset[Broker],
-        now: int,
-        faults: Iterable[object],
+        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], now: int
     ) -> None:
-        """`faults` are the actions that may happen in the scope, or have happened before it."""
         self.layout = layout
         self.now = now
         """The time on every clock. It passes only in the run that builds the initial state."""
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
-        self.damages = [each for each in faults if isinstance(each, DamageCopy)]
-        self._damageable = frozenset((each.broker, each.segment_id) for each in self.damages)
         self.invariants = invariants
         # The search asks for each invariant by itself, and one call checks all of a kind.
         self._of_segments = cache(self._judge_segments)
@@ -178,7 +193,7 @@ class Judges:
             latest_clock=self.now,
             memberships=facts.memberships,
             suspected=self.suspected,
-            damageable=self._damageable,
+            partly_healed=facts.partly_healed,
         )
 
     def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:

@@ -22,6 +22,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.invariants.partial_healing import Write, writes_between
 from malachi_model.checker.model.network.scopes.bounds import Bounds
 from malachi_model.checker.model.network.scopes.ghosts import (
     CALLS,
@@ -242,6 +243,7 @@ class Reactions:
             bool(responses)
             or isinstance(offer.happening, Ask)
             or _what_judges_note(after) != _what_judges_note(node)
+            or bool(writes_in_step(node, after))
         )
         label = _label(self.name, offer.happening, sends)
         return Reaction(offer, label, after, self._by_link(sends), responses, is_noted)
@@ -302,6 +304,13 @@ def _what_judges_note(node: Node) -> object:
     if isinstance(node, Store):
         return {key: copy.span for key, copy in node.copies.items() if copy.span.records}
     return Listed.by(node) if isinstance(node, Vnode) else None
+
+
+def writes_in_step(before: Node, after: Node) -> tuple[Write, ...]:
+    """Return what a node's step has written to its copies. Only a store has any."""
+    if not (isinstance(before, Store) and isinstance(after, Store)):
+        return ()
+    return tuple(sorted(writes_between(before, after, after.copies)))
 
 
 def _label(name: Address, happening: Happening, sends: Sends) -> str:
@@ -371,8 +380,8 @@ class NodeRule:
     def _noted(self, before: Node, reaction: Reaction, ghosts: Sequence[Any]) -> Sequence[Hashable]:
         """Return the history variables after a reaction. `before` is the node's earlier state."""
         after, happening, facts = reaction.node, reaction.offer.happening, ghosts[0]
-        if isinstance(after, Store):
-            return (after_store_step(facts, after),)
+        if isinstance(before, Store) and isinstance(after, Store):
+            return (after_store_step(facts, before, after),)
         if isinstance(before, Vnode) and isinstance(after, Vnode):
             cause = happening.message if isinstance(happening, Arrival) else None
             now = self.wiring.judges.now

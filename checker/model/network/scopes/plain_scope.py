@@ -89,13 +89,7 @@ class TargetScope:
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
-        self.judges = Judges(
-            self.layout,
-            invariants,
-            self._suspected(),
-            self.first.network.now,
-            (*first, *self.faults),
-        )
+        self.judges = Judges(self.layout, invariants, self._suspected(), self.first.network.now)
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
         """All requests, with those of the setup."""
         self.wiring = Wiring(

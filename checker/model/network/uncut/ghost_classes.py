@@ -29,6 +29,7 @@ from malachi_model.checker.model.network.scopes.ghosts import (
     Facts,
     Judges,
     after_vnode_step,
+    after_writes,
     ghosts_of,
 )
 from malachi_model.checker.model.network.scopes.goals import Condition
@@ -165,6 +166,8 @@ class GhostClasses:
         for key, span in note.stored:
             written = facts.written.set(key, with_new_records(facts.written.get(key), span))
             facts = replace(facts, written=written)
+        if note.writes:
+            facts = after_writes(facts, note.writes)
         if note.listed is not None:
             facts = after_vnode_step(facts, *note.listed, self.judges.now)
         after = self.judges.after_answers(facts, calls, note.responses)

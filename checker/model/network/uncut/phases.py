@@ -17,7 +17,11 @@ kind of message binds by default. Only `is_visible` could hide a bug if it were 
 from collections.abc import Hashable, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.invariants.truth import Call
+from malachi_model.checker.model.network.invariants.partial_healing import (
+    partly_healed_after,
+    sealed_lengths,
+)
+from malachi_model.checker.model.network.invariants.truth import Call, Copies
 from malachi_model.checker.model.network.scopes.ghosts import Calls, Facts
 from malachi_model.checker.model.network.scopes.links import Arrival
 from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
@@ -83,6 +87,8 @@ class TargetPhase(NamedTuple):
     """Whether a consume or a commit is under way."""
     sealed: Map[SegmentId, int]
     """How many records each sealed segment in the metadata has."""
+    partly_healed: Copies
+    """The damaged copies that healing has begun to rebuild, and has not yet made complete."""
     everywhere: frozenset[SegmentId]
     """The sealed segments whose records were all in every store when the search began."""
     contested: frozenset[SegmentId]
@@ -98,7 +104,9 @@ class TargetPhase(NamedTuple):
         if note.offer is not None and isinstance(note.offer.happening, QUIET_FAULTS):
             # A fault may be overlooked only if the step does nothing else that an invariant reads.
             return not (self.is_loose and self.has_one_fault and note == Note(note.offer))
-        if note != Note(stored=note.stored):
+        if note != Note(stored=note.stored, writes=note.writes):
+            return True
+        if partly_healed_after(self.partly_healed, note.writes, self.sealed) != self.partly_healed:
             return True
         # The step only stores records. The history keeps the first record at each offset, so a
         # follower that stores what the primary already had changes nothing.
@@ -222,7 +230,8 @@ def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
         rolling=frozenset(ask.frontend for ask in waiting if isinstance(ask.operation, Roll)),
         expects_reads=any(isinstance(ask.operation, Consume | Commit) for ask in not_begun),
         is_reading=is_reading,
-        sealed=Map((segment.id, len(contents[segment.id].records)) for segment in sealed),
+        sealed=sealed_lengths(sealed),
+        partly_healed=facts.partly_healed,
         everywhere=frozenset(
             segment.id
             for segment in sealed

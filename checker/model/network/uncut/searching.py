@@ -162,7 +162,7 @@ class Attempt:
         kinds = astuple(scope.judges.invariants)
         kept = (tuple(each for each in kind if each.__name__ in self.laws) for kind in kinds)
         given = scope.judges
-        judges = Judges(scope.layout, Invariants(*kept), given.suspected, given.now, given.damages)
+        judges = Judges(scope.layout, Invariants(*kept), given.suspected, given.now)
         self.system = system = TargetSystem(
             scope, method.rounds, self._check_limits, is_slim=method.is_slim
         )
