@@ -11,6 +11,7 @@ from malachi_model.checker.model.findings.bugs import bug_shown_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, Remedy
 from malachi_model.checker.model.findings.holes import ASSUMED, hole_of, repair_in_words
 from malachi_model.checker.model.findings.today import STATUSES
+from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report import citations
 from malachi_model.checker.report.citations import SourcePlace, first_paragraph
@@ -169,8 +170,11 @@ def searched_invariants() -> Mapping[str, KnownInvariant]:
 
 @cache
 def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | ProgressGoal]]:
-    """Map the name of each scope to its invariants and progress goals, by name."""
-    return {scope.name: {law.name: law for law in all_checks(scope.build())} for scope in SCOPES}
+    """Map the name of each scope to the invariants and progress goals that it claims, by name."""
+    return {
+        scope.name: {it.name: it for it in all_checks(scope.build()) if is_claimed(scope, it.name)}
+        for scope in SCOPES
+    }
 
 
 def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:

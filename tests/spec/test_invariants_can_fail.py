@@ -11,6 +11,7 @@ from malachi_model.checker.model.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.breadth_first import search
@@ -61,14 +62,12 @@ def test_every_fault_is_recorded_in_the_world_of_a_counted_scope() -> None:
 
 @pytest.mark.slow
 def test_every_law_of_the_counted_scopes_has_a_defect_or_a_mutant() -> None:
-    judging = set().union(*(names_of(scope.build()) for scope in COUNTED))
+    judging = {law for it in COUNTED for law in names_of(it.build()) if is_claimed(it, law)}
 
     broken = {defect.caught_by for defect in DEFECTS} | {change.caught_by for change in UNNUMBERED}
 
     # test_harm and test_repairs_invariants have a fault for each of these
-    # No scope reaches these two, and test_prove_pages shows that they can fail.
-    only_proved = {"a_page_of_a_history_is_further_on", "an_empty_budget_is_refused"}
-    assert judging - broken - only_proved <= HARMS | OF_REPAIRS.keys()
+    assert judging - broken <= HARMS | OF_REPAIRS.keys()
 
 
 @pytest.mark.slow_except(every=35)

@@ -31,8 +31,18 @@ from malachi_model.checker.model.cluster.state import Task
 from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent, Stepper
 from malachi_model.checker.search.model import Guard
 
-FindViolation = Callable[[frozenset[str]], tuple[int, frozenset[str]]]
-"""Given invariants to skip, returns the index of the run's last transition, and what it breaks."""
+
+class RuleVerdicts(NamedTuple):
+    """What the invariants of single rules say about a run. The `Stepper` does not check those."""
+
+    met: tuple[frozenset[str], ...]
+    """For each transition, the invariants whose precondition it meets."""
+    broken: frozenset[str]
+    """The invariants that the last transition violates."""
+
+
+FindVerdicts = Callable[[frozenset[str]], RuleVerdicts]
+"""Plays the run, and lets it go on after a violation of one of the given invariants."""
 
 
 class RunStep(NamedTuple):
@@ -92,32 +102,38 @@ class OrderedSpace(OpenSpace):
         audit, _, may_audit = self.steps[AUDIT]
         going_on = Guard(may_audit.reads, _may_go_on)
         self.steps = ((audit, "run", may_audit), ("the run goes on", "run", going_on))
-        self._breaking, self._also_broken = self.first, frozenset[str]()
-        self._find: FindViolation | None = None
+        self._also_met: dict[State, frozenset[str]] = {}
+        self._last, self._also_broken = self.first, frozenset[str]()
+        self._find: FindVerdicts | None = None
         self._without = frozenset[str]()
 
-    def add_violations(self, find: FindViolation, without: frozenset[str] = frozenset()) -> None:
-        """Make the transition that `find` gives also break the invariants that it names."""
-        transitions, names = find(without)
+    def add_verdicts(self, find: FindVerdicts, without: frozenset[str] = frozenset()) -> None:
+        """Add the verdicts that `find` returns to those of the run's transitions."""
+        met, self._also_broken = find(without)
         self._find, self._without = find, without
-        self._breaking, self._also_broken = self.first, names
-        for _ in range(transitions if names else 0):
-            self._breaking = super().moves(self._breaking)[0][1]
+        states = [self.first]
+        while len(states) < len(met) and (found := super().moves(states[-1])):
+            states.append(found[0][1])
+        assert len(states) == len(met) or not self._also_broken, "the violation has a transition"
+        self._also_met, self._last = dict(zip(states, met, strict=False)), states[-1]
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return the transition out of a state; one that `add_violations` marked ends the run."""
+        """Return the transition out of a state. A violation from `add_verdicts` ends the run."""
         while self._find and (skipped := self._skipped_violations()):
-            self.add_violations(self._find, self._without | skipped)
+            self.add_verdicts(self._find, self._without | skipped)
         found = super().moves(state, step)
-        if state != self._breaking or not (found and self._also_broken and self.ended):
+        if not found or state not in self._also_met:
             return found
-        ((number, (_, node, notes), verdict, option, done),) = found
-        broken, met = verdict.broken | self._also_broken, verdict.met | self._also_broken
-        verdict = self.stepper.intern_verdict(broken, met, notes)
-        return [(number, (self.ended, node, notes), verdict, option, done)]
+        ((number, after, verdict, option, done),) = found
+        _, node, notes = after
+        broken, met = verdict.broken, verdict.met | self._also_met[state]
+        if state == self._last and self._also_broken and self.ended:
+            broken, met = broken | self._also_broken, met | self._also_broken
+            after = self.ended, node, notes
+        return [(number, after, self.stepper.intern_verdict(broken, met, notes), option, done)]
 
     def _skipped_violations(self) -> frozenset[str]:
-        """Return the invariants of the marked transition after which the run has to go on."""
+        """Return the added violations after which the run has to go on."""
         is_skipped = self.stepper.is_skipped
         return frozenset(
             it for it in self._also_broken if is_skipped and is_skipped(it, frozenset())

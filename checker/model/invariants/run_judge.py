@@ -31,7 +31,7 @@ from malachi_model.checker.model.invariants.subjects import StepEvents
 from malachi_model.checker.model.promises import harm
 from malachi_model.checker.model.promises.answering import UNANSWERED, ClientAnswers
 from malachi_model.spec.maps import Map
-from malachi_model.spec.premises import Judgement, is_tempting
+from malachi_model.spec.premises import Judgement, is_tempting, premise_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy
 
 UNMET: Mapping[Need, str] = {
@@ -135,6 +135,12 @@ def _invariants_due(
     )
 
 
+@cache
+def _precondition_of(binding: Binding) -> Test:
+    """Return a test of whether an item meets the precondition of a binding's invariant."""
+    return binding.as_predicate(premise_of(binding.invariant).is_met, otherwise=False)
+
+
 def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
     """Return the key that sets the order in which invariants are checked and reported."""
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
@@ -163,6 +169,8 @@ class RunJudge:
         self.broken: set[Judgement] = set()
         self.exempt: Mapping[str, Test] = {}
         """By the name of an invariant, a test for the items to which it does not apply."""
+        self.met: set[str] | None = None
+        """If it is a set, it collects the names of the invariants whose precondition is met."""
         self._asked = partial(_invariants_due, mode, frozenset(tempting))
 
     def check_event(
@@ -194,6 +202,8 @@ class RunJudge:
         step, found = StepEvents(events, earlier, state), list[RunViolation]()
         for binding, holds in self._asked(state.changed_kinds, *[kind for kind, _ in step.events]):
             for subject in () if binding.invariant in self.broken else step[binding.select]:
+                if self.met is not None and _precondition_of(binding)(subject):
+                    self.met.add(binding.invariant.__name__)
                 if binding.invariant not in self.broken and not holds(subject):
                     name = binding.invariant.__name__
                     if name in self.exempt and self.exempt[name](subject):

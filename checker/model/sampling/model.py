@@ -23,7 +23,7 @@ from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.experiments import unexcused_in
 from malachi_model.checker.model.sampling.player import Player
-from malachi_model.checker.model.sampling.rule_invariants import first_violation, laws_in_force
+from malachi_model.checker.model.sampling.rule_invariants import laws_in_force, rule_verdicts
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.vnodes import merged
 
@@ -36,7 +36,7 @@ def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) 
     space = OrderedSpace(script, stepper)
     # A known bug must not excuse a violation that an edit has caused.
     unexcused = unexcused_in(script, rules, tolerance)
-    space.add_violations(partial(first_violation, script, rules, unexcused))
+    space.add_verdicts(partial(rule_verdicts, script, rules, unexcused))
     tolerance = tolerance.not_tolerating(unexcused)
     others = {name: all_invariants()[name] for name in sorted(laws_in_force(rules.repairs))}
     return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)

@@ -9,11 +9,13 @@ follower, so `a_page_asks_primaries_alone` no longer applies. `REPLACED` and `ex
 cases, and the remaining invariants are *in force*.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from functools import cache
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.events import Traced
+from malachi_model.checker.model.cluster.ordered import RuleVerdicts
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import POLICIES, Task
 from malachi_model.checker.model.findings.holes import open_holes
@@ -163,14 +165,32 @@ class TracedPlayer(Player, Traced):
         return sent
 
 
-def first_violation(
+class _CountingPlayer(TracedPlayer):
+    """A player that also notes, for each transition, which invariants have applied to it."""
+
+    def __init__(
+        self, script: Script, rules: Rules, without: Collection[str], unexcused: Collection[str]
+    ) -> None:
+        super().__init__(script, rules, without, unexcused)
+        self.met: defaultdict[int, set[str]] = defaultdict(set)
+        """By the index of a transition, the invariants whose precondition it has met."""
+
+    def run_and_judge(self, task: Task) -> list[Task]:
+        """Run and judge one step as `TracedPlayer` does, and note the preconditions it meets."""
+        self._judge.met = self.met[len(self.played)]
+        return super().run_and_judge(task)
+
+
+def rule_verdicts(
     script: Script, rules: Rules, unexcused: Collection[str] = (), without: Collection[str] = ()
-) -> tuple[int, frozenset[str]]:
-    """Play a script; return the index of its last transition, and the rules' violated invariants.
+) -> RuleVerdicts:
+    """Play a script, and return what the invariants of the rules say about its transitions.
 
     A run ends at its first violation. The whole audit, the final check, counts as one transition.
     """
-    player = TracedPlayer(script, rules, without, unexcused).play_script()
+    player = _CountingPlayer(script, rules, without, unexcused).play_script()
     # The audit is not among the played steps, and has the index after them.
-    last = len(player.played) if player.is_audited else len(player.played) - 1
-    return last, player.broken & invariants_of_rules()
+    transitions = len(player.played) + 1 if player.is_audited else len(player.played)
+    of_rules = invariants_of_rules()
+    met = tuple(of_rules & player.met[index] for index in range(transitions))
+    return RuleVerdicts(met, player.broken & of_rules)

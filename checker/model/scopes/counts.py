@@ -56,14 +56,24 @@ def invariant_counts(law: LawReport) -> Counts:
     return Counts(judged, met, law.but_for)
 
 
-def report_counts(report: Report) -> dict[str, Counts]:
+def report_counts(scope: Scope, report: Report) -> dict[str, Counts]:
     """Return a search's counts in the form of `counts.txt`, by the name of an invariant or hole.
 
     For an invariant, they say how often it was evaluated. For a known hole, they say how many
-    violations it explained.
+    violations it explained. A scope with one run has counts only for the invariants that it claims.
     """
     holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
-    return {law.name: invariant_counts(law) for law in report.laws} | holes
+    laws = (law for law in report.laws if law.met or not scope.is_one_run)
+    return {law.name: invariant_counts(law) for law in laws} | holes
+
+
+def is_claimed(scope: Scope, invariant: str) -> bool:
+    """Return whether a built-in scope counts as a test of one of its model's invariants.
+
+    A scope with one run gets every invariant of the rules, whatever its steps are, because an edit
+    may violate any of them. It claims only those whose precondition its run meets.
+    """
+    return not scope.is_one_run or invariant in recorded_counts().get(scope.name, {})
 
 
 @cache
@@ -108,7 +118,7 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     if not is_comparable(scope, report):
         return None
     old = recorded_counts().get(scope.name, {})
-    new = report_counts(report)
+    new = report_counts(scope, report)
     if new == old:
         return None
     if scope.without:  # fewer invariants, and so fewer breaches
@@ -201,7 +211,7 @@ def record_counts(scope: Scope, report: Report) -> None:
         return
     record = dict(recorded_counts())
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
-    record[scope.name] = kept | report_counts(report)
+    record[scope.name] = kept | report_counts(scope, report)
     rows: dict[str, list[str]] = {}
     for name in (each.name for each in ALL_SCOPES if each.is_counted):
         for invariant, (judged, met, findings) in record.get(name, {}).items():

@@ -37,7 +37,11 @@ OF_TURNS = (
 )
 """They are about the turns inside one read, which only `prove` takes apart."""
 
-NOT_IN_CHECK = {"`prove` judges it": OF_TURNS}
+NOT_IN_CHECK = {
+    "`prove` judges it": OF_TURNS,
+    "no step of a deep scope is one page of a history": ("a_page_of_a_history_is_further_on",),
+    "every page of a deep scope asks for one record or more": ("an_empty_budget_is_refused",),
+}
 NOT_IN_STREAMS = {
     "it takes values that no event shows": (*OF_TURNS, "paging_a_history_ends"),
     "it is about what the caller of a frontend decides": (

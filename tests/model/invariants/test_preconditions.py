@@ -14,6 +14,7 @@ import pytest
 from malachi_model.checker.commands.core.check_report import invariant_lines, recorded_mismatch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.seeding import all_checks
+from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import (
@@ -156,11 +157,10 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) ->
 @pytest.mark.slow
 def test_every_law_speaks_in_some_default_world() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
-    laws = {law.name for scope in COUNTED for law in all_checks(scope.build())}
+    checked = ((scope, law.name) for scope in COUNTED for law in all_checks(scope.build()))
+    laws = {law for scope, law in checked if is_claimed(scope, law)}
 
-    # A scripted scope has every invariant of the rules, also those that only the proof reaches.
-    only_proved = {"a_page_of_a_history_is_further_on", "an_empty_budget_is_refused"}
-    assert {each.law for each in invariants_to_negate()} == laws - only_proved
+    assert {each.law for each in invariants_to_negate()} == laws
 
 
 @pytest.mark.slow_except(every=12)

@@ -53,3 +53,13 @@ def test_the_first_runs_of_the_documented_protocol_catch_the_defect(name, tmp_pa
     assert " in seed " in found
     unedited = copy.run("simulate", "--walks", "1", "--seed", found.split()[-1])
     assert unedited.returncode == 0
+
+
+@pytest.mark.slow
+def test_a_default_scope_catches_a_recovery_that_trusts_a_follower(tmp_path):
+    defect, copy = BY_NAME["recovery-falls-back-to-follower"], Checkout(tmp_path)
+
+    with copy.edited(defect["file"], text_with(defect, ROOT)):
+        found = broken_invariant(copy, "check", "client-lone-record")
+
+    assert "a_recovery_learns_where_the_range_ends" in found

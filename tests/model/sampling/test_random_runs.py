@@ -18,8 +18,8 @@ from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import (
     REPLACED,
-    first_violation,
     laws_in_force,
+    rule_verdicts,
 )
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.model.scopes.naming import (
@@ -250,13 +250,13 @@ def test_a_step_without_its_message_says_so():
 def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monkeypatch):
     delete = controlplane.delete_topic
     script = Script(vnodes=1, steps=("1: f1 creates u at once", "2: f1 deletes u at once"))
-    assert not first_violation(script, ClusterSampler(ALL).rules)[1]
+    assert not rule_verdicts(script, ClusterSampler(ALL).rules).broken
 
     def delete_both(metadata, command):
         return delete(delete(metadata, replace(command, topic="t"))[0], command)
 
     monkeypatch.setattr(controlplane, "delete_topic", delete_both)
-    _, broken = first_violation(script, ClusterSampler(ALL).rules)
+    broken = rule_verdicts(script, ClusterSampler(ALL).rules).broken
 
     assert "a_range_that_was_listed_keeps_its_block" in broken
 

@@ -37,6 +37,17 @@ def test_every_counted_scope_and_no_other_is_on_record():
     }
 
 
+def test_a_scope_with_one_run_claims_only_the_invariants_that_it_reaches():
+    scope = scope_named("client-lone-record")
+
+    met = {law.name: law.met for law in search(scope.build()).laws}
+
+    claimed = {name for name in met if counts.is_claimed(scope, name)}
+    assert claimed == {name for name in met if met[name]}
+    assert "a_recovery_learns_where_the_range_ends" in claimed
+    assert met["a_cut_copy_ends_at_the_edge"] == 0
+
+
 @pytest.mark.slow_except("client-late")
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["race", "split-again-raft", "client-late"])

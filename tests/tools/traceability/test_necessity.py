@@ -61,7 +61,7 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
     )
     assert Counter(standing.values()) == {
         TEMPTING: 18,
-        PROVED: 25,
+        PROVED: 27,
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }
@@ -96,12 +96,9 @@ def test_a_law_alone_notices_its_change(entry: Necessity) -> None:
 
 
 def test_most_laws_notice_something_alone() -> None:
-    # A scripted scope has these two as well, but no scope reaches them.
-    only_proved = {"a_page_of_a_history_is_further_on", "an_empty_budget_is_refused"}
-    entries = [each for law, each in read_entries().items() if law not in only_proved]
-    stays = [each for each in entries if each.stays]
+    stays = [each for each in read_entries().values() if each.stays]
 
-    assert len(stays) * 3 < len(entries)
+    assert len(stays) * 3 < len(read_entries())
 
 
 def test_a_reason_says_more_than_a_word() -> None:
