@@ -1,9 +1,9 @@
 """Turns the random run in which a surviving mutant does harm into a default test."""
 
 import json
-import re
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from bench.role_runs import SURVIVORS, update
@@ -11,6 +11,7 @@ from bench.selected_walks import Builder, closing_steps
 from bench.walk_mutants import MutatedFrontend, frontend_mutants
 from bench.walk_openings import openings_of, scenario_of_scope
 from malachi_model.checker.conform.roles.default_runs import CASES, SELECTED, plays_named
+from malachi_model.checker.conform.roles.trials import Play, Trial, play_saved
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.selected_walks import (
     FILE,
@@ -19,8 +20,16 @@ from malachi_model.checker.conform.selected_walks import (
     encode_walk,
     selected_walk_names,
 )
+from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.transcripts import RecordingError
-from malachi_model.checker.model.network.random.random_runs import play_seed, shrink
+from malachi_model.checker.model.network.playing.player import Player
+from malachi_model.checker.model.network.random.random_runs import Line, Run, play_seed
+from malachi_model.checker.model.network.random.simplifying import (
+    MOST_STEPS,
+    Simplifier,
+    Variant,
+    variant_of,
+)
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.shrinking import script_of
@@ -29,7 +38,7 @@ from malachi_model.checker.report.target_runs import save_run
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from testbed.checkouts import ROOT
 from testbed.mutants.mutant_watch import function_of, mutated_code, with_code
-from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, target_mutants
+from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, case_name_of, target_mutants
 from testbed.walks.walk_checks import UNCOVERED, without_reads_below_a_copy
 
 
@@ -117,13 +126,14 @@ class TargetGaps:
 
     def close(self, mutant: Mutant, seed: int) -> bool:
         """See `Gaps`."""
-        if not any(_kills(mutant, *each) for each in self._added):
-            name = _stored_run(mutant, seed)
-            roles = [role for role in ROLES if _kills(mutant, role, name)]
-            if not roles:
-                (CASES / f"{name}.toml").unlink()
+        if not any(_stored_run_kills(mutant, *each) for each in self._added):
+            run = short_run_that_kills(mutant, _run_with(mutant, seed))
+            if run is None:
                 return False
-            for role in roles:
+            name = case_name_of(mutant)
+            about = f"A role has the mistake `{mutant.change}` (mutant {mutant.name})."
+            save_run(CASES, run, name, about)
+            for role in (it for it in ROLES if _stored_run_kills(mutant, it, name)):
                 self._added.append((role, name))
                 update(SELECTED, role, [*json.loads(SELECTED.read_text("utf-8"))[role], name])
         del self._listed[mutant.name]
@@ -131,22 +141,62 @@ class TargetGaps:
         return True
 
 
-def _stored_run(mutant: Mutant, seed: int) -> str:
-    """Store the run that a mutant breaks, and return its name."""
+def _run_with(mutant: Mutant, seed: int) -> Run:
+    """Return the run of a seed with a mutant, or without the mutant if that raises an error."""
     try:
         with with_code(function_of(mutant), mutated_code(mutant)):
-            run = shrink(play_seed(seed))
+            return play_seed(seed)
     except Exception:  # noqa: BLE001 - whatever the mutant raises
-        run = play_seed(seed)
-    name = f"mutant-{re.sub(r'[^a-z0-9]+', '-', mutant.name.lower())}"
-    CASES.mkdir(exist_ok=True)
-    save_run(CASES, run, name, f"a run that the mutant {mutant.name} breaks")
-    return name
+        return play_seed(seed)
 
 
-def _kills(mutant: Mutant, role: str, name: str) -> bool:
+def short_run_that_kills(mutant: Mutant, run: Run) -> Run | None:
+    """Shrink a run for as long as some role with a mutant fails it, or return None if none does.
+
+    The shrinker plays its candidates as `conform run --role` does, and not as `check` does. There,
+    the first wrong message or exception already fails the role, which is often hundreds of steps
+    before an invariant is violated.
+    """
+    for role in ROLES:
+        mutated = MutatedRole(mutant, role)
+        if (failed := _up_to_failure(mutated, variant_of(run))) is not None:
+            return _simplified(mutated, failed)
+    return None
+
+
+def _simplified(mutated: MutatedRole, failed: Run) -> Run:
+    budget = MOST_STEPS
+
+    def attempt(variant: Variant) -> Run | None:
+        nonlocal budget
+        budget -= len(variant.moves)
+        return _up_to_failure(mutated, variant)
+
+    return Simplifier(failed, attempt, lambda: budget > 0).simplify()
+
+
+def _up_to_failure(mutated: MutatedRole, variant: Variant) -> Run | None:
+    """Return a variant's run up to the step at which a mutant fails, if that makes a valid test."""
+    trial = Trial(InMemory([mutated.role], mutated.step), variant.layout, kills=False)
+    player = Player(variant.layout, trial.roles)
+    kept: list[Line] = []
+    try:
+        trial.cast.form()
+        variant.take(player, kept)
+    except Exception:  # noqa: BLE001 - a violation, or whatever the mutant raises
+        run = Run(player, tuple(step for step, _ in kept))
+        return run if _kills(mutated, partial(play_saved, variant.layout, run.script)) else None
+    return None
+
+
+def _stored_run_kills(mutant: Mutant, role: str, name: str) -> bool:
+    return _kills(MutatedRole(mutant, role), plays_named([role], [name])[name])
+
+
+def _kills(mutated: MutatedRole, play: Play) -> bool:
     """Whether a role fails a run with a mutant, and passes it without."""
-    play = plays_named([role], [name])[name]
-    return (
-        MutatedRole(mutant, role).fails(play) and not play(InMemory([role], Roles().step)).failure
-    )
+    try:
+        return mutated.fails(play) and not play(InMemory([mutated.role], Roles().step)).failure
+    except StepError:
+        # Shrinking can give a request a number that its client has used, which no case may do.
+        return False

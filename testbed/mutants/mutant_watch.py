@@ -14,14 +14,16 @@ from textwrap import dedent
 from types import CodeType, FunctionType
 from typing import Any
 
+from malachi_model.checker.model.network.simulator.revisions import LATEST, module_in
 from malachi_model.checker.tools.mutants.mutants import Mutant, changed_function
 
 
-def function_of(mutant: Mutant) -> FunctionType:
-    """Return the function of the reference that a mutant changes."""
+def function_of(mutant: Mutant, revision: int = LATEST) -> FunctionType:
+    """Return the function that a mutant changes, in the reference of a revision."""
     is_of_target = mutant.page.path.parent.name == "target"
     package = "malachi_model.reference.target" if is_of_target else "malachi_model.reference"
-    found = attrgetter(mutant.name.split(":")[1])(import_module(f"{package}.{mutant.page.name}"))
+    module = module_in(revision, import_module(f"{package}.{mutant.page.name}"))
+    found = attrgetter(mutant.name.split(":")[1])(module)
     function: FunctionType = getattr(found, "fget", found)
     return function
 

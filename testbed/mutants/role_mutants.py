@@ -5,6 +5,7 @@ that reach its line. If it then sends other messages, the run is played with it,
 """
 
 import ast
+import re
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -21,6 +22,7 @@ from malachi_model.checker.model.network.simulator.nodes import (
     Node,
     Roles,
     crashed,
+    roles_in,
     with_blank_disk,
 )
 from malachi_model.checker.model.network.simulator.revisions import LATEST
@@ -49,15 +51,20 @@ Place = tuple[str, int]
 StepFunction = Callable[[Node, Event], tuple[Node, Sends]]
 
 
-def target_mutants() -> list[Mutant]:
+def target_mutants(folder: Path = FOLDER) -> list[Mutant]:
     """Return the mutants of the functions of the roles, also the ill-typed ones."""
-    every = [*mutants_of(FOLDER), *porting_mutants()]
+    every = [*mutants_of(folder), *porting_mutants(folder)]
     return [each for each in every if each.function is not None and each.page.name not in FREE]
 
 
-def porting_mutants() -> Iterator[Mutant]:
+def case_name_of(mutant: Mutant) -> str:
+    """Return the name of the stored run that is made for a mutant."""
+    return f"mutant-{re.sub(r'[^a-z0-9]+', '-', mutant.name.lower())}"
+
+
+def porting_mutants(folder: Path = FOLDER) -> Iterator[Mutant]:
     """Yield mutants that order numbers as text or as floats, as a port to another language may."""
-    for page in modules_in(FOLDER):
+    for page in modules_in(folder):
         for name, function in page.functions:
             for kind in ("str", "float"):
                 edits = (_ordered_as(kind, page, node) for node in executed_nodes(function))
@@ -81,16 +88,17 @@ def _ordered_as(kind: str, page: Module, node: ast.AST) -> Edit | None:
 class InMemory(Programs):
     """Programs that are step functions, without JSON, processes or files."""
 
-    def __init__(self, roles: Iterable[str], step: StepFunction) -> None:
+    def __init__(self, roles: Iterable[str], step: StepFunction, revision: int = LATEST) -> None:
         super().__init__({}, Path())
-        self.roles, self.revision = tuple(roles), LATEST
+        self.roles, self.revision = tuple(roles), revision
         self.take_step = step
         self.states: dict[Address, Node] = {}
 
     def boot(self, name: Address, first: Node, *, is_blank: bool, is_killed: bool) -> None:  # noqa: ARG002 - there is no process
         """Leave a node only what is durable, or nothing."""
-        empty = with_blank_disk(first) if isinstance(first, Store) else first
-        self.states[name] = empty if is_blank else crashed(self.states[name])
+        revision = self.handshake()
+        empty = with_blank_disk(first, revision) if isinstance(first, Store) else first
+        self.states[name] = empty if is_blank else crashed(self.states[name], revision)
 
     def step(self, name: Address, event: Any) -> Sends:  # noqa: ANN401 - it gets no Init
         """Let a node take a step."""
@@ -156,9 +164,8 @@ class Outcome(IntEnum):
     KILLED = 5
 
 
-def _first_line(mutant: Mutant) -> int:
+def _first_line(mutant: Mutant, code: CodeType) -> int:
     """Return a line that runs whenever a mutant does: its own, unless that has only a bracket."""
-    code = function_of(mutant).__code__
     return max(line for line in _lines_of(code) if line <= mutant.line)
 
 
@@ -172,13 +179,13 @@ def _lines_of(code: CodeType) -> Iterator[int]:
 class MutatedRole:
     """A role with one mutant. The reference has the mutant only while this role takes a step."""
 
-    def __init__(self, mutant: Mutant, role: str) -> None:
+    def __init__(self, mutant: Mutant, role: str, revision: int = LATEST) -> None:
         assert mutant.function is not None
-        self.mutant, self.role = mutant, role
+        self.mutant, self.role, self.revision = mutant, role, revision
         self.outcome = Outcome.UNREACHED
-        self.place = (str(mutant.page.path), _first_line(mutant))
-        self._function = function_of(mutant)
-        self._step = getattr(Roles(), role)
+        self._function = function_of(mutant, revision)
+        self.place = (str(mutant.page.path), _first_line(mutant, self._function.__code__))
+        self._step = getattr(roles_in(revision), role)
         self._steps_left = 0
 
     @cached_property
@@ -197,7 +204,7 @@ class MutatedRole:
     def fails(self, play: Play) -> bool:
         """Whether a run fails this mutant."""
         try:
-            return play(InMemory([self.role], self.step)).failure is not None
+            return play(InMemory([self.role], self.step, self.revision)).failure is not None
         except Exception:  # noqa: BLE001 - a program that crashes or is ill-typed fails too
             return True
 

@@ -1,0 +1,47 @@
+"""The benchmark that stores a run for a surviving mutant shrinks that run first."""
+
+from functools import partial
+
+import pytest
+
+from bench.survivor_gaps import short_run_that_kills
+from malachi_model.checker.conform.roles.trials import play_saved
+from malachi_model.checker.model.network.playing.stage import Stage, small_layout
+from malachi_model.checker.model.network.random.random_runs import Run
+from malachi_model.checker.model.network.simulator.actions import Stop
+from malachi_model.checker.tools.mutants.mutants import mutants_of
+from testbed.mutants.role_mutants import FOLDER, MutatedRole
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def mutant():
+    """A coordinator that raises an error when a replica of an active segment has not reported."""
+    name = "coordinator:must_close:comparison_changed:5"
+    return next(each for each in mutants_of(FOLDER) if each.name == name)
+
+
+def stage_after_writes():
+    stage = Stage(small_layout())
+    for value in "abc":
+        stage.produce(value)
+    return stage
+
+
+def test_a_run_in_which_a_mutant_raises_an_error_is_shrunk(mutant):
+    stage = stage_after_writes()
+    stage.do(Stop(stage.brokers()[-1]))
+    stage.coordinate(2)
+
+    short = short_run_that_kills(mutant, Run(stage.player, tuple(stage.script)))
+
+    assert len(short.script) < len(stage.script) / 3
+    layout = short.player.network.layout
+    assert MutatedRole(mutant, "coordinator").fails(partial(play_saved, layout, short.script))
+
+
+def test_a_run_that_a_mutant_passes_makes_no_test(mutant):
+    stage = stage_after_writes()
+
+    assert short_run_that_kills(mutant, Run(stage.player, tuple(stage.script))) is None
