@@ -37,7 +37,12 @@ from malachi_model.checker.model.defects.target.seeding import Arrangement
 
 SELECTED = Path(__file__).with_name("selected_runs.json")
 CASES = Path(__file__).with_name("counterexamples")
-"""Runs in which `check` has shown a mutant to do harm. `python -m bench.survivors` adds them."""
+"""Short runs for harmful mutants that the races and the random runs have missed.
+
+The `about` of each file says which mistake it catches. `python -m bench.survivors` adds a file by
+shrinking a random run. A run that is written by hand is often shorter still, because one `Serve`
+step can stand for all the messages that write some batches or heal a segment.
+"""
 OWN_RACES: Mapping[str, Mapping[str, Arrangement]] = {
     "store": STORE_RACES,
     "vnode": {**hash_races("vnode"), **VNODE_RACES},

@@ -1,5 +1,6 @@
 """The runs that were made of surviving mutants, and the watch that finds them."""
 
+import re
 from functools import partial
 
 import pytest
@@ -11,11 +12,16 @@ from malachi_model.checker.conform.roles.default_runs import (
     plays_named,
 )
 from malachi_model.checker.model.cases.case_files import load_case
+from malachi_model.checker.model.cases.target_cases import revision_of
 from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.simulator.nodes import roles_in
+from malachi_model.checker.model.network.simulator.revisions import LATEST, frozen
 from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
-from testbed.mutants.role_mutants import ROLES, MutatedRole, target_mutants
+from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, case_name_of, target_mutants
 
 pytestmark = pytest.mark.slow
+
+MUTANT_NAME = re.compile(r"[\w.]+:[\w.]+:\w+:\d+")
 
 
 @pytest.fixture(scope="module")
@@ -23,16 +29,58 @@ def mutants():
     return {each.name: each for each in target_mutants()}
 
 
-def test_each_counterexample_is_a_default_run_that_its_mutant_fails(mutants):
-    assert case_names()
-    for name in case_names():
-        words = load_case(CASES / f"{name}.toml").heading.about.split()
-        (mutant,) = (mutants[word] for word in words if word in mutants)
-        roles = [role for role in ROLES if name in default_names([role])]
+def case_named(name):
+    return load_case(CASES / f"{name}.toml")
 
-        assert roles, name
-        for role in roles:
-            assert MutatedRole(mutant, role).fails(plays_named([role], [name])[name]), name
+
+def plays_of(name):
+    """Return each role whose default test has a stored run, with that run."""
+    roles = [role for role in ROLES if name in default_names([role])]
+    assert roles, f"{name} is in the default test of no role"
+    return [(role, plays_named([role], [name])[name]) for role in roles]
+
+
+@pytest.mark.parametrize("name", case_names())
+def test_a_stored_run_catches_each_mutant_that_it_names(name, mutants):
+    named = MUTANT_NAME.findall(case_named(name).heading.about)
+
+    assert named
+    for role, play in plays_of(name):
+        for mutant in named:
+            assert MutatedRole(mutants[mutant], role).fails(play), mutant
+
+
+@pytest.mark.parametrize("name", case_names())
+def test_the_reference_passes_a_stored_run_in_each_revision_that_plays_it(name):
+    for revision in range(revision_of(case_named(name)), LATEST + 1):
+        for role, play in plays_of(name):
+            trial = play(InMemory([role], getattr(roles_in(revision), role), revision))
+
+            assert (trial.failure, trial.is_left_out) == (None, False), revision
+
+
+def mutants_of_frozen_roles(revision, names, folder):
+    """Return the mutants after which some runs are named, by the names of those runs."""
+    folder.mkdir(parents=True)
+    # Making mutants is slow, so only the modules that the names mention are unpacked.
+    for module in {name.split("-")[1] for name in names}:
+        text = frozen(revision).texts[f"reference/target/{module}.py"]
+        (folder / f"{module}.py").write_text(text, "utf-8")
+    return {case_name_of(mutant): mutant for mutant in target_mutants(folder)}
+
+
+def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path):
+    """A file keeps the name that its mutant had then, and its `about` has today's name."""
+    revisions = {name: revision_of(case_named(name)) for name in case_names()}
+    frozen_revisions = set(revisions.values()) - {LATEST}
+
+    assert frozen_revisions
+    for revision in frozen_revisions:
+        names = [name for name in revisions if revisions[name] == revision]
+        mutants = mutants_of_frozen_roles(revision, names, tmp_path / str(revision) / "target")
+        for name in names:
+            for role, play in plays_of(name):
+                assert MutatedRole(mutants[name], role, revision).fails(play), name
 
 
 def test_a_mutant_that_the_watch_does_not_name_has_the_very_same_run(mutants):

@@ -82,6 +82,11 @@ def test_one_whose_sources_take_turns_passes_with_a_note(released, tmp_path, cap
     assert "left out: 1 run" in said
 
 
+@pytest.mark.parametrize(("role", "file"), [("store", STORE), ("coordinator", COORDINATOR)])
+def test_an_example_passes_the_runs_that_are_stored_for_mutants(role, file):
+    assert run([*RUN, "--only", "mutant-*", *program(role, file)]) == Exit.OK
+
+
 def test_revisions_are_not_mixed(released, capsys):
     old = released / "programs/coordinator.js"
 
