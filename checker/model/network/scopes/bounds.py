@@ -73,7 +73,9 @@ class Bounds:
         """Whether this is a lossy-network scope, in which any message may be lost or repeated.
 
         The covering search checks such a scope. It is called *uncut* because no link has to be cut
-        (listed in `lost`) to keep the search small.
+        (listed in `lost`) to keep the search small. Its messages and ticks can repeat without end,
+        so it needs `most_segments` to stay finite. No other scope has that bound, and so setting it
+        is how a scope chooses this kind of search.
         """
         return self.most_segments is not None
 
@@ -81,7 +83,8 @@ class Bounds:
         """Return how many segments a range may get, in a scope that sets `most_segments`."""
         if isinstance(self.most_segments, int):
             return self.most_segments
-        return dict(enumerate(self.most_segments or ())).get(range_number, 0)
+        by_range = dict(enumerate(self.most_segments or ()))
+        return by_range.get(range_number, 0)  # A range beyond the list gets no segment.
 
 
 class LineError(ValueError):

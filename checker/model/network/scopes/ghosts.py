@@ -11,6 +11,10 @@ state gets two *history variables* (or ghost variables), which the roles cannot 
 Together with the stores, these two make up the `Truth` that the invariants take, so the search and
 the random runs share their invariants. Whatever a history variable remembers multiplies the states,
 so the functions here forget each detail that no invariant will ask about.
+
+A `Listing` is one version of a topic's metadata. A `Call` notes in `since` and `until` which
+version was the latest when the request began and ended, and in `promised` how far clients had been
+told that each range reaches. The search's `Model` calls an invariant a *law*, and a state `Parts`.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -141,7 +145,7 @@ class Listed(NamedTuple):
 
     @staticmethod
     def by(vnode: Vnode) -> "Listed":
-        """Return that part of a vnode's state."""
+        """Return that part of a vnode's state. A vnode has a ring only once it has joined."""
         return Listed(vnode.name, bool(vnode.ring), vnode.entries, vnode.membership)
 
 
@@ -155,6 +159,7 @@ def after_vnode_step(
     cause = cause if isinstance(cause, Operate | Forward) else None
     for name, entry in after.entries.items():
         if entry != before.entries.get(name):
+            # The history of a new name begins with a version in which the topic does not exist.
             history = listings.get(name) or (Listing(Topic(name)),)
             if (listing := next_listing(history[-1], entry, cause, now)) is not None:
                 listings = listings.set(name, (*history, listing))
@@ -208,20 +213,22 @@ class Judges:
             truth, begun = self.truth(facts), calls[response.request]
             call = replace(begun, result=response.result, until=truth.index_for(begun.operation))
             facts = replace(facts, promised=truth.promised_after(call))
-            # The reply is checked in this step. Later, only the end of a command matters, and the
-            # other times would tell states apart that have the same future.
+            # The reply is checked in this step. Later, the invariants only ask when a command
+            # ended, to see whether it is applied too late. So the call's other records of time are
+            # erased, because they would tell states apart that have the same future.
             until = call.until if isinstance(call.operation, TopicCommand) else 0
             calls = calls.set(call.request, replace(call, since=0, promised=Map(), until=until))
         return facts, calls
 
     def laws(self) -> tuple[Law, ...]:
         """Return the invariants of segments and of changes, as invariants of states."""
+        # Each kind has its invariants, the variables that they read, and what checks all of them.
         kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
             (self.invariants.of_segments, (FACTS, *self.layout.brokers), self._of_segments),
             (self.invariants.of_changes, (FACTS, CALLS), self._of_changes),
         )
         return tuple(
-            Law(*title_of(each), reads, partial(_is_kept, each.__name__, judge))
+            Law(*title_of(each), reads, partial(_holds, each.__name__, judge))
             for invariants, reads, judge in kinds
             for each in invariants
         )
@@ -229,7 +236,7 @@ class Judges:
     def step_laws(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
         """Return the invariants about replies, to be checked on the steps of the named rules."""
         return tuple(
-            StepLaw(*title_of(each), rule_names, partial(_is_kept, each.__name__, self.in_step))
+            StepLaw(*title_of(each), rule_names, partial(_holds, each.__name__, self.in_step))
             for each in self.invariants.of_answers
         )
 
@@ -245,14 +252,20 @@ class Judges:
 
     def in_ghosts(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
         """Return those violations of a step that show in the history variables alone."""
-        answers = {} if after[1] is before[1] else self._judge_answers(*before, after[1])
-        return {**answers, **self._judge_changes(*after)}
+        old_facts, old_calls = before
+        new_facts, new_calls = after
+        # A step without a request or a reply passes the same map of calls on.
+        is_same = new_calls is old_calls
+        of_answers = {} if is_same else self._judge_answers(old_facts, old_calls, new_calls)
+        return {**of_answers, **self._judge_changes(new_facts, new_calls)}
 
     def unserved(self, facts: Facts, calls: Calls) -> str | None:
         """Say which request has not succeeded so far, or return None."""
         truth, live = self.truth(facts, calls), frozenset(self.layout.brokers)
-        answers = (Answered(calls[request], live) for request in sorted(calls))
-        return next(filter(None, (every_valid_request_succeeds(truth, it) for it in answers)), None)
+        for request in sorted(calls):
+            if harm := every_valid_request_succeeds(truth, Answered(calls[request], live)):
+                return harm
+        return None
 
     def _judge_segments(self, facts: Facts, *stores: Store) -> Harms:
         """Check the invariants about copies, for every segment that has not expired."""
@@ -270,6 +283,7 @@ class Judges:
         truth, harms = self.truth(facts, after), dict[str, str]()
         for request in sorted(after):
             ended = after[request]
+            # A request that is made and answered in one step is not in `before`.
             begun = before.get(request) or truth.begin(request, ended.operation)
             if ended.result != begun.result:
                 # `after_answers` has erased when the request began, so that comes from `before`.
@@ -285,12 +299,13 @@ def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) 
     return dict(breach for each in subjects for breach in breaches_of(invariants, truth, each))
 
 
-def _is_kept(name: str, judge: Callable[..., Harms], *values: object) -> bool:
+def _holds(name: str, judge: Callable[..., Harms], *values: object) -> bool:
     """Whether the invariant `name` is not among the violations that `judge` finds in `values`."""
     return name not in judge(*values)
 
 
 def title_of(invariant: Callable[..., object]) -> tuple[str, str, str]:
     """Return the name, the rule's id and the sentence with which reports show an invariant."""
+    # Both come from the docstring. A user's own invariant may cite no rule, or have no docstring.
     clause, sentence = statement_in(invariant)
     return invariant.__name__, clause or "own", sentence.partition("\n")[0] or invariant.__name__

@@ -4,6 +4,11 @@ A search that finds no violation says little if the race that it was written for
 scope names states that have to be reachable. For example, a goal with the lines `t/r0/s0 is sealed`
 and `p1.1 waits` demands a state in which the segment is sealed while the request p1.1 has no reply
 yet. This module parses such lines into predicates on state variables.
+
+The variables are the nodes, the *links*, and the history variables. A link holds the messages in
+flight from one node to another, each paired with a number that keeps equal messages apart.
+`facts.listings` has all versions of each topic's metadata, oldest first, and `calls` has each
+request with its reply. `reader.require` raises LineError unless a word is one of those given.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,6 +30,9 @@ from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Segment
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.vocabulary import Page, SegmentId
+
+NO_REPLY = "None"
+"""The word for the result of a request that still waits."""
 
 
 class Condition(NamedTuple):
@@ -50,12 +58,16 @@ class AllOf:
 def goal_of(
     name: str, lines: Sequence[str], reader: Reader, judges: Judges, initial: Parts
 ) -> Goal:
-    """Return the goal that some state meets all these conditions."""
+    """Return the goal that some state meets the conditions in all these lines.
+
+    `initial` is the model's initial state, which shows the variables that exist.
+    """
     if not lines:
         raise LineError(name, "is a goal without a condition")
     conditions = [_condition(line, reader, judges) for line in lines]
     for line, condition in zip(lines, conditions, strict=True):
         if not all(each in initial for each in condition.reads):
+            # Every node has a variable, but a link that loses all its messages has none.
             raise LineError(line, "names a link on which no message can arrive")
     reads = tuple(dict.fromkeys(each for condition in conditions for each in condition.reads))
     return Goal(name, reads, AllOf(tuple(conditions), reads))
@@ -79,7 +91,7 @@ def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa:
             reads = (FACTS, to, link_name(sender, to))
             return Condition(reads, partial(_is_about_to_race, race, judges))
         case [request, "waits"]:
-            return Condition((CALLS,), partial(_has_result, request, "None"))
+            return Condition((CALLS,), partial(_has_result, request, NO_REPLY))
         case [request, "gets", *words] if words:
             return Condition((CALLS,), partial(_has_result, request, " ".join(words)))
         case [segment, "is", "open" | "sealed" | "moved" | "expired" as stage]:
@@ -90,7 +102,8 @@ def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa:
             reader.require(line, name, layout.coordinators)
             return Condition((name,), partial(_is_closing, segment_id(line, segment)))
         case [name, "proposes", segment]:
-            reader.require(line, name, sorted(layout.settings.tokens))
+            vnodes = sorted(layout.settings.tokens)
+            reader.require(line, name, vnodes)
             return Condition((name,), partial(_proposes, segment_id(line, segment)))
         case [name, "has", "a", "new", "disk"]:
             reader.require(line, name, layout.brokers)
@@ -126,7 +139,7 @@ def _has_result(request: str, wanted: str, calls: Calls) -> bool:
 
 def _words_for(result: Result | None) -> set[str]:
     """Return all words with which a goal may describe a reply, such as `Page` or `2 records`."""
-    words = {"None" if result is None else type(result).__name__}
+    words = {NO_REPLY if result is None else type(result).__name__}
     if isinstance(result, Page):
         words |= {"Page", f"{len(result.records)} record", f"{len(result.records)} records"}
         words |= {"a skip"} if result.skips else set()
@@ -156,10 +169,12 @@ def _is_sealed_at(wanted: SegmentId, end: int, facts: Facts) -> bool:
 
 
 def _is_closing(wanted: SegmentId, coordinator: Coordinator) -> bool:
+    """Whether a coordinator is fencing a segment, in order to seal it."""
     return wanted in coordinator.closings
 
 
 def _proposes(wanted: SegmentId, vnode: Vnode) -> bool:
+    """Whether a vnode has proposed to open a segment, and still waits for its replicas."""
     return any(proposal.head.id == wanted for proposal in vnode.proposals.values())
 
 

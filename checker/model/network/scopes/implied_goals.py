@@ -7,6 +7,10 @@ no effect, its goal can never be reached, so that the report names that line.
 
 A scope with a recorded number of states needs none of this, because the number changes when a part
 of the scope stops happening.
+
+A `Goal` has a name, the state variables that it reads, and a predicate on them. The variable
+`CALLS` has each request with its reply. `bounds` is the scope as it was written, and `bounds.goals`
+has its author's own goals, as lines such as `p1.1 waits` or `p1.1 gets NoSuchTopic`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -52,6 +56,7 @@ def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
         if isinstance(action, Ask) and not _verbs_in_goals(action.request, bounds):
             result = first.truth.calls[action.request].result
             is_refused = isinstance(result, Refusal) and result.is_definite
+            # A request without a reply may still get one in the search.
             if is_refused or (result is None and bounds.must_succeed):
                 yield _success_of(action.request, line)
 
@@ -60,7 +65,8 @@ def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]
     """Yield the goal "this request succeeds", unless a goal of the scope expects otherwise."""
     for line, ask in zip(bounds.requests, requests, strict=True):
         verbs = _verbs_in_goals(ask.request, bounds)
-        # Every request waits for a while, so such a goal does not expect a refusal.
+        # A goal that the request `waits` takes the place of its success. But every request waits
+        # for a while, so that goal must not hide that the request is refused even without a race.
         may_wait = verbs == {"waits"} and not _is_refused_in_order(ask, bounds, requests)
         if "gets" not in verbs and not may_wait:
             yield _success_of(ask.request, line)
@@ -68,7 +74,7 @@ def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]
 
 def goals_of_faults(bounds: Bounds, variable: str) -> Iterator[Goal]:
     """Yield the goal that a fault happens, for each. `variable` has the indices of past faults."""
-    if bounds.most_faults == 0:
+    if bounds.most_faults == 0:  # The scope has turned its faults off.
         return
     for index, line in enumerate(bounds.faults):
         name = f"fault {index + 1} happens ({line})"
@@ -93,6 +99,7 @@ def _sent_after_each_line(first: Player) -> list[list[MessageId]]:
     sent: list[list[MessageId]] = []
     for played in first.played:
         if not isinstance(played.action, Deliver | Drop):
+            # Each line has one such action, and the deliveries after it belong to that line.
             sent.append([])
         sent[-1] += [message_id for message_id, _ in played.sent]
     return sent
@@ -105,7 +112,10 @@ def _verbs_in_goals(request: RequestId, bounds: Bounds) -> set[str]:
 
 
 def _is_refused_in_order(ask: Ask, bounds: Bounds, requests: Sequence[Ask]) -> bool:
-    """Whether the reference refuses a request if the requests up to it are made one by one."""
+    """Whether the reference refuses a request if the requests up to it are made one by one.
+
+    The requests are played as further setup lines, each of which loses what the scope loses.
+    """
     losses = "".join(f"; lost: {pattern}" for pattern in bounds.lost)
     lines = [line + losses for line in bounds.requests[: requests.index(ask) + 1]]
     player = play_first([*bounds.first, *lines], Reader(layout_of(bounds)), Roles())

@@ -84,9 +84,12 @@ def passed_bound(bounds: Bounds, node: Node) -> str | None:
     """
     if not (bounds.is_uncut and isinstance(node, Vnode)):
         return None
-    logs = [pair for entry in node.entries.values() for pair in entry.topic.logs.items()]
+    topics = (entry.topic for entry in node.entries.values())
+    logs = [(range_id, log) for topic in topics for range_id, log in topic.logs.items()]
+    # Ranges and segments are numbered from 0 (`seq`), so `next_seq` counts a range's segments.
     if any(log.next_seq > bounds.segments_for(range_id.seq) for range_id, log in logs):
         return "most_segments"
+    # A segment that the vnode has only proposed to open counts too.
     proposed = (proposal.head.id for proposal in node.proposals.values())
     if any(head.seq >= bounds.segments_for(head.range_id.seq) for head in proposed):
         return "most_segments"
@@ -97,6 +100,11 @@ def passed_bound(bounds: Bounds, node: Node) -> str | None:
 def link_name(sender: Address, to: Address) -> str:
     """Return the name of a link's state variable."""
     return f"{sender} -> {to}"
+
+
+def link_of(message: Message) -> Link:
+    """Return the link on which only this message is in flight."""
+    return frozenset({(message, 0)})
 
 
 def with_messages(link: Link, messages: Iterable[Message], *, is_fair: bool) -> Link:
@@ -131,7 +139,7 @@ class Offer(NamedTuple):
     happening: Happening
     left: Hashable
     fresh_id: int = 0
-    """For a node that starts."""
+    """The id that a store gives its disk, if this event makes it start with an empty one."""
 
 
 class Source(NamedTuple):
@@ -192,16 +200,17 @@ class Reactions:
         self.name = name
         self.source = source
         self.to = cache(self._all)
+        """Returns the reactions of a node's state to a value of the source."""
 
     def _all(self, node: Node, offering: Hashable) -> tuple[Reaction, ...]:
         """Return the node's reactions to all that its source offers in the state `offering`."""
         offers = self.source.offers(offering)
         found = (self._one(node, offer) for offer in offers if is_possible(node, offer.happening))
-        within = (each for each in found if not passed_bound(self.wiring.bounds, each.node))
+        in_bounds = (each for each in found if not passed_bound(self.wiring.bounds, each.node))
         # A message that has no effect now may as well stay in flight: it can still be lost.
         kept = [
             reaction
-            for reaction in within
+            for reaction in in_bounds
             if self.wiring.is_fair
             or not isinstance(reaction.offer.happening, Arrival)
             or (reaction.sent or reaction.responses or reaction.node != node)
@@ -242,7 +251,7 @@ class Reactions:
         is_noted = (
             bool(responses)
             or isinstance(offer.happening, Ask)
-            or _what_judges_note(after) != _what_judges_note(node)
+            or _recorded_part(after) != _recorded_part(node)
             or bool(writes_in_step(node, after))
         )
         label = _label(self.name, offer.happening, sends)
@@ -299,8 +308,11 @@ def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  
             return roles.step(with_erased_copy(node, segment_id), Damage(segment_id))
 
 
-def _what_judges_note(node: Node) -> object:
-    """Return the part of a node's state that the history variables follow."""
+def _recorded_part(node: Node) -> object:
+    """Return the part of a node's state that the history variables follow.
+
+    That is the records in a store's copies, or the metadata of a vnode.
+    """
     if isinstance(node, Store):
         return {key: copy.span for key, copy in node.copies.items() if copy.span.records}
     return Listed.by(node) if isinstance(node, Vnode) else None
@@ -338,15 +350,18 @@ class NodeRule:
     def __init__(self, reactions: Reactions, ghosts: tuple[str, ...]) -> None:
         self.reactions = reactions
         self.ghosts = ghosts
+        """The names of the history variables that this rule reads and writes."""
         self.wiring, name = reactions.wiring, reactions.name
         links = (link_name(name, to) for to in self.wiring.peers[name])
         self.links = tuple(link for link in links if link != reactions.source.variable)
+        """The node's outgoing links, without the source if that is the node's link to itself."""
 
     def step(self, name: str, rule_name: str) -> Step:
         """Return the step that applies this rule."""
-        own = (self.reactions.name, self.reactions.source.variable)
-        parts = (*own, *self.links, *self.ghosts)
-        return Step(name, rule_name, parts, parts, self, Guard(own, self.is_enabled))
+        node_and_source = (self.reactions.name, self.reactions.source.variable)
+        variables = (*node_and_source, *self.links, *self.ghosts)
+        guard = Guard(node_and_source, self.is_enabled)
+        return Step(name, rule_name, reads=variables, writes=variables, rule=self, guard=guard)
 
     def taken(self, node: Node, offering: Hashable) -> list[Reaction]:
         """Return the reactions that are this rule's outcomes, in their order."""
@@ -365,19 +380,22 @@ class NodeRule:
         """
         count, outcomes = len(self.links), []
         for reaction in self.taken(node, offering):
-            # If the source is the node's link to itself, it has the index after all others.
+            # The source's new value goes after the outgoing links. If the source is the node's link
+            # to itself, that is its index too, so what the node sends itself is added to it.
             links = [*rest[:count], reaction.offer.left]
             for index, messages, alone in reaction.sent:
                 if self.wiring.is_fair:
                     links[index] = with_messages(links[index], messages, is_fair=True)
                 else:
                     links[index] |= alone  # the same, without hashing each message again
-            ghosts = self._noted(node, reaction, rest[count:]) if self.ghosts else ()
+            ghosts = self._ghosts_after(node, reaction, rest[count:]) if self.ghosts else ()
             values = (reaction.node, links[count], *links[:count], *ghosts)
             outcomes.append(Outcome(reaction.label, values))
         return outcomes
 
-    def _noted(self, before: Node, reaction: Reaction, ghosts: Sequence[Any]) -> Sequence[Hashable]:
+    def _ghosts_after(
+        self, before: Node, reaction: Reaction, ghosts: Sequence[Any]
+    ) -> Sequence[Hashable]:
         """Return the history variables after a reaction. `before` is the node's earlier state."""
         after, happening, facts = reaction.node, reaction.offer.happening, ghosts[0]
         if isinstance(before, Store) and isinstance(after, Store):
@@ -386,7 +404,8 @@ class NodeRule:
             cause = happening.message if isinstance(happening, Arrival) else None
             now = self.wiring.judges.now
             return (after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, now),)
-        return self.wiring.judges.after_answers(facts, ghosts[1], reaction.responses)
+        calls = ghosts[1]  # The node is a frontend, whose rule has both history variables.
+        return self.wiring.judges.after_answers(facts, calls, reaction.responses)
 
 
 class AskRule(NodeRule):
@@ -401,15 +420,20 @@ class AskRule(NodeRule):
         """Return the outcome for the values of the step's variables, if there is one."""
         calls: Calls = offering  # type: ignore[assignment]  # the source is `calls`
         outcomes, judges = [], self.wiring.judges
-        unnoted = super().__call__(node, offering, *rest)
-        for reaction, (label, values) in zip(self.taken(node, offering), unnoted, strict=True):
+        facts = rest[-1]
+        # These outcomes are right but for the history variables, which still have their old values.
+        inherited = super().__call__(node, offering, *rest)
+        for reaction, (label, values) in zip(self.taken(node, offering), inherited, strict=True):
             assert isinstance(reaction.offer.happening, Ask)
-            begun = judges.after_ask(rest[-1], calls, reaction.offer.happening)
-            facts, ended = judges.after_answers(rest[-1], begun, reaction.responses)
-            outcomes.append(Outcome(label, (values[0], ended, *values[2:-1], facts)))
+            frontend, _old_calls, *links, _old_facts = values
+            begun = judges.after_ask(facts, calls, reaction.offer.happening)
+            new_facts, new_calls = judges.after_answers(facts, begun, reaction.responses)
+            outcomes.append(Outcome(label, (frontend, new_calls, *links, new_facts)))
         return outcomes
 
-    def _noted(self, before: Node, reaction: Reaction, ghosts: Sequence[Any]) -> Sequence[Hashable]:  # noqa: ARG002 - it overrides
+    def _ghosts_after(
+        self, _before: Node, _reaction: Reaction, ghosts: Sequence[Any]
+    ) -> Sequence[Hashable]:
         """Return the history variables unchanged, because `__call__` updates them afterwards."""
         return ghosts
 

@@ -11,6 +11,10 @@ have happened. For example, with the ticks `c1 ticks` and `c1 ticks and suspects
 
 The model is *plain* in that it uses no reduction. A lossy-network scope (`Bounds.is_uncut`) has too
 many states for that, so the package `uncut` searches the same model with the covering search.
+
+An `Offer` is one event that a source has ready, with the source's value after that event. A *free*
+coordinator is one that may tick and restart at any time. A *goal* is a state that the search has to
+reach, and a *law* is an invariant.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
@@ -83,6 +87,7 @@ class TargetScope:
         self.layout = layout_of(bounds)
         self.reader = reader = Reader(self.layout)
         self.first = play_first(bounds.first, reader, roles)
+        """The run of the setup lines. Its `breaches` are the violations that ended it, if any."""
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
@@ -99,6 +104,7 @@ class TargetScope:
         self.free = [it for it in self.layout.coordinators if bounds.is_uncut and it not in ticking]
         """The coordinators that tick and restart any number of times."""
         self.nodes = dict(self.first.network.nodes)
+        """The initial state of each node."""
         self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
         self._check_uncut_lines()
 
@@ -121,7 +127,9 @@ class TargetScope:
                 raise LineError(bound, "is too low for what `first` has done: raise it")
         conditions = [line for lines in self.bounds.goals.values() for line in lines]
         for line in (*self.bounds.faults, *conditions):
-            if "->" not in line and not {*line.split()[:1]}.isdisjoint(self.free):
+            # A line is about the node that it begins with, unless it is about a link (`c1 -> b1`).
+            words = line.split()
+            if "->" not in line and words and words[0] in self.free:
                 reason = "is about a coordinator that ticks and restarts freely: list its `ticks`"
                 raise LineError(line, reason)
 
@@ -153,20 +161,25 @@ class TargetScope:
         )
         rule_names = frozenset(step.rule_name for step in steps)
         waiting = [call for call in self.first.truth.calls.values() if call.result is None]
+        # The report names each rule that never applies. Without a request, no step can reply.
+        unused_rules = frozenset() if self.requests or waiting else frozenset({"answer"})
+        # For liveness, every possible step must happen in the end, except that no fault has to.
+        fair_rules = rule_names - {"fault"} if self.bounds.must_succeed else frozenset()
         return Model(
             name,
             initial,
             steps,
             laws=self.judges.laws(),
+            # Only the steps of these two rules can send a reply to a client.
             step_laws=self.judges.step_laws(rule_names & {"ask", "answer"}),
             goals=tuple(
                 goal_of(goal, lines, self.reader, self.judges, initial)
                 for goal, lines in self.bounds.goals.items()
             ),
             bounds=_in_words(self.bounds, self.free),
-            expected_dead=frozenset() if self.requests or waiting else frozenset({"answer"}),
-            progress=self._service(),
-            fair=rule_names - {"fault"} if self.bounds.must_succeed else frozenset(),
+            expected_dead=unused_rules,
+            progress=self._liveness(),
+            fair=fair_rules,
         )
 
     def implied_goals(self) -> Iterator[Goal]:
@@ -189,7 +202,9 @@ class TargetScope:
             for pattern in dict.fromkeys(self.wiring.lost)
             if not any(pattern.matches(each.sender, each.to, each.kind) for each in in_flight)
         ]
-        # No state shows a lost message, so each source of a sender's events is asked instead.
+        # No state shows a lost message. So a `Limit` tests in each state whether one of the events
+        # that the sender is offered would make it send one, and if so marks the bound as hit.
+        # `needed_bounds` then turns "this bound was hit" into a goal.
         limits = tuple(
             Limit(
                 pattern.bound,
@@ -232,13 +247,15 @@ class TargetScope:
     def _client_links(self) -> list[tuple[Address, Address]]:
         """Return the links on which the setup has left a client's request in flight."""
         in_flight = self.first.network.in_flight
-        return sorted({each[:2] for each in in_flight if each.kind == Request.__name__})
+        return sorted(
+            {(sent.sender, sent.to) for sent in in_flight if sent.kind == Request.__name__}
+        )
 
     def sources(self) -> Iterator[tuple[Address, Source]]:
         """Yield each node with each variable that offers it events."""
-        for client, frontend in dict.fromkeys(
-            (a.request.client, a.frontend) for a in self.requests
-        ):
+        # A source has its step's name, its rule's name, its variable, and what yields its offers.
+        askers = dict.fromkeys((ask.request.client, ask.frontend) for ask in self.requests)
+        for client, frontend in askers:
             own = [each for each in self.requests if each.request.client == client]
             offers = partial(_next_request, own, frontend)
             yield frontend, Source(f"{client} asks {frontend}", "ask", CALLS, offers)
@@ -265,9 +282,10 @@ class TargetScope:
                 happened = past | {index}
                 actions = [*self.wiring.first, *(self.faults[each] for each in happened)]
                 # A new disk gets the number of disks lost so far as its id, as in a single run.
-                yield Offer(fault, happened, sum(isinstance(each, LoseDisk) for each in actions))
+                lost_disks = sum(isinstance(action, LoseDisk) for action in actions)
+                yield Offer(fault, left=happened, fresh_id=lost_disks)
 
-    def _service(self) -> tuple[ProgressGoal, ...]:
+    def _liveness(self) -> tuple[ProgressGoal, ...]:
         """Return the liveness property that all requests succeed, if the scope demands that."""
         if not self.bounds.must_succeed:
             return ()
@@ -291,6 +309,8 @@ def _peers(
         peers.append(node)
     if not lost:
         return tuple(peers)
+    # Frontends and coordinators never talk to each other. A link that loses every kind of message
+    # is left out too.
     callers = {*layout.frontends, *layout.coordinators}
     return tuple(
         to
@@ -313,7 +333,8 @@ def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterat
     """Offer a client's next request, if it goes to `frontend` and all before it have replies."""
     for ask in own:
         if ask.request not in calls:
-            yield from [Offer(ask, calls)] if ask.frontend == frontend else []
+            if ask.frontend == frontend:
+                yield Offer(ask, left=calls)  # The step itself adds the request to `calls`.
             return
         if calls[ask.request].result is None:
             return

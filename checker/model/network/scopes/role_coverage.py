@@ -6,6 +6,11 @@ guard a `raise` are left out, because no correct run takes them.
 
 Only the steps of a search count. The setup steps of a scope, its samples of liveness and the
 invariants run the same functions, but they try one order of events and not all of them.
+
+To measure this, each module of the roles is compiled again with a *probe* at each outcome. A probe
+is an added call that puts the outcome's *label*, a unique name, into a set when the outcome
+happens. A `ProbedFile` holds the code with probes, and `running` lets the loaded functions run that
+code for a while.
 """
 
 import ast
@@ -47,10 +52,12 @@ class _CountingRoles(Roles):
     """The true roles. They keep what the probes report during the steps of a search."""
 
     reported: set[str] = field(default_factory=set, compare=False)
+    """The set into which the probes put their labels, whoever has called the role."""
     reached: set[str] = field(default_factory=set, compare=False)
+    """The labels that were reported during a step of a search."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Take a step of a search."""
+        """Take a step of a search, and add the outcomes of this step alone to `reached`."""
         self.reported.clear()
         stepped = Roles.step(self, node, event)
         self.reached.update(self.reported)
@@ -66,8 +73,10 @@ def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
     roles = _CountingRoles()
     codes: dict[FunctionType, CodeType] = {}
     for module in _modules():
-        file, _ = _probed(module)
-        codes |= file.codes(filter(file.is_source_of, functions_in(module)), roles.reported)
+        file = _probed(module).file
+        # A function that was replaced at run time no longer matches its file, and is left alone.
+        unpatched = filter(file.is_source_of, functions_in(module))
+        codes |= file.codes(unpatched, roles.reported)
     with running(codes):
         model = build_model(name, replace(bounds, service_samples=0), roles)
         search(model, max_states=bounds.most_states, options=Options(workers=1))
@@ -76,7 +85,7 @@ def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
 
 def all_outcomes() -> list[Probe]:
     """Return the outcomes of the roles, by file and function."""
-    return [probe for module in _modules() for probe in _probed(module)[1]]
+    return [probe for module in _modules() for probe in _probed(module).probes]
 
 
 def coverage_of(reached: Collection[str]) -> RoleCoverage:
@@ -91,17 +100,36 @@ def _modules() -> Iterator[ModuleType]:
     return (sys.modules[name] for name in sorted(sys.modules) if name.startswith(prefix))
 
 
+class _ProbedModule(NamedTuple):
+    """The code of a module with its probes, and a description of each probe."""
+
+    file: ProbedFile
+    probes: list[Probe]
+
+
 @cache
-def _probed(module: ModuleType) -> tuple[ProbedFile, list[Probe]]:
+def _probed(module: ModuleType) -> _ProbedModule:
     """Return a module's source with a probe at each branch outcome, and those probes."""
     path, probes = str(module.__file__), list[Probe]()
 
-    def label(function: str, node: ast.FunctionDef) -> Labels:
+    def choose_probes(function: str, node: ast.FunctionDef) -> Labels:
+        """Return the labels of a function's outcomes by number, and add each to `probes`."""
         labels = {}
         for branch in branches_in(node):
-            if branch.kind in KINDS and not branch.is_failure:
-                name = labels[branch.number] = f"{module.__name__}.{function}:{branch.number}"
-                probes.append(Probe(name, None, path, branch.line, function, branch.missing))
+            if branch.kind in KINDS and not branch.is_failure:  # A failure only guards a `raise`.
+                label = f"{module.__name__}.{function}:{branch.number}"
+                labels[branch.number] = label
+                probes.append(
+                    Probe(
+                        name=label,
+                        within=None,
+                        path=path,
+                        line=branch.line,
+                        function=function,
+                        missing=branch.missing,
+                    )
+                )
         return labels
 
-    return ProbedFile(path, label), probes
+    file = ProbedFile(path, choose_probes)  # It calls `choose_probes` for each function.
+    return _ProbedModule(file, probes)

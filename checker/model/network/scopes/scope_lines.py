@@ -99,7 +99,8 @@ def layout_of(bounds: Bounds) -> Layout:
     """Return the nodes and the settings of a scope's cluster."""
     size = 1 << RING_BITS
     at_topic = position_of(TOPIC.encode(), size)
-    # v2 sits exactly at the topic's position on the ring, so it takes the topic over if it joins.
+    # A token is a vnode's position on the hash ring. v1 sits opposite the topic, and v2 exactly at
+    # the topic's position, so v2 takes the topic over if it joins.
     tokens = {"v1": (at_topic + size // 2) % size, "v2": at_topic}
     most_bytes, most_ms = bounds.retention_max_bytes, bounds.retention_max_age_ms
     retention = RetentionPolicy(
@@ -166,9 +167,10 @@ class Reader:
         self.layout = layout
         self.nodes = tuple(first_nodes(layout))
         self.numbers: dict[Address, int] = {}
+        """The number of each client's latest request."""
 
     def action(self, line: str) -> Action:  # noqa: PLR0911 - one case for each action
-        """Return the action that a line describes."""
+        """Return the action that a line describes. A request uses up its client's next number."""
         if ";" in line:
             raise LineError(
                 line,
@@ -183,7 +185,7 @@ class Reader:
                 request = RequestId(client, self.numbers[client])
                 return Ask(request, frontend, _operation(line, words, request, brokers))
             case [ms, "ms", "pass"]:
-                return Elapse(*_numbers(line, ms, "0"))
+                return Elapse(*_numbers(line, ms, example="0"))
             case [node, "ticks"]:
                 return Fire(self.require(line, node, self.nodes))
             case [node, "ticks", "and", "suspects", *suspects] if suspects:
@@ -211,8 +213,10 @@ class Reader:
         found = re.fullmatch(r"(\S+) -> ([^\s:]+)(?:: (\w+))?", text.strip())
         if found is None:
             raise LineError(text, "selects no messages: write `b1 -> b2` or `* -> b2: Replicate`")
-        sender, to = (self.require(text, name, ("*", *self.nodes)) for name in found.group(1, 2))
-        return Pattern(sender, to, self.require(text, found[3], sorted(KINDS)) if found[3] else "*")
+        sender, to, kind = found.groups()
+        for name in (sender, to):
+            self.require(text, name, ("*", *self.nodes))
+        return Pattern(sender, to, self.require(text, kind, sorted(KINDS)) if kind else "*")
 
     @staticmethod
     def require(line: str, name: str, known: Sequence[str]) -> str:
@@ -228,13 +232,13 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
     """Parse the `words` after `asks f1 to` in a line. Raises LineError if they are no operation."""
     match words:
         case ["produce", *keys] if keys:
-            value = request_name(request).encode()
+            value = request_name(request).encode()  # A record shows which request has sent it.
             names = (_own_name(line, key, "a key") for key in keys)
             return Produce(TOPIC, tuple(Record(name.encode(), value) for name in names))
         case ["consume", *rest, "up", "to", most] if "up" not in rest:
             consume = _operation(line, ["consume", *rest], request, brokers)
             assert isinstance(consume, Consume)
-            return Consume(consume.range_id, consume.cursor, *_numbers(line, most, "0"))
+            return Consume(consume.range_id, consume.cursor, *_numbers(line, most, example="0"))
         case ["consume", name]:
             return Consume(range_id(line, name), START, PAGE)
         case ["consume", name, "from", cursor]:
@@ -333,6 +337,8 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
     """
     parsed = [first_line(line, reader) for line in lines]
     player = Player(reader.layout, roles)
+    # A violation only ends the run, and stays in `player.breaches`. An error of a role is raised,
+    # together with the steps that led to it.
     with suppress(BreachError), blaming_rules(lambda: _run_so_far(player)):
         for line, (action, late, lost) in zip(lines, parsed, strict=True):
             if not player.network.is_possible(action):
@@ -340,9 +346,10 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
             waiting = list(player.do(action).sent)
             while waiting and len(player.played) < MOST_FIRST_STEPS:
                 message_id, _ = waiting.pop(0)
-                if any_matches(lost, *message_id[:3]):
+                sender, to, kind, _ = message_id
+                if any_matches(lost, sender, to, kind):
                     player.do(Drop(message_id))
-                elif not any_matches(late, *message_id[:3]):
+                elif not any_matches(late, sender, to, kind):
                     waiting += player.do(Deliver(message_id)).sent
             if waiting:
                 raise RuntimeError(f"after {line!r}, the nodes never stop sending messages")
@@ -352,7 +359,8 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
 def _run_so_far(player: Player) -> FailedRun:
     """Return the steps up to the one in which a role has misbehaved."""
     steps = [step_text(each) for each in player.played]
-    steps += [] if player.current is None else [action_text(player.current)]
+    if player.current is not None:  # The action that has raised is not among the played ones.
+        steps.append(action_text(player.current))
     return FailedRun("the lines that the scope begins with", tuple(steps))
 
 
@@ -362,7 +370,6 @@ def first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[P
     patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
     for clause in clauses:
         fate, _, texts = clause.strip().partition(": ")
-        patterns[reader.require(line, fate, list(patterns))] += map(
-            reader.pattern, texts.split(",")
-        )
+        reader.require(line, fate, list(patterns))
+        patterns[fate] += [reader.pattern(text) for text in texts.split(",")]
     return reader.action(action), patterns["late"], patterns["lost"]

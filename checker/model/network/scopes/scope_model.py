@@ -30,11 +30,13 @@ def build_model(
     """
     scope = TargetScope(bounds, roles, invariants)
     model = scope.model(name)
+    # If the setup already violates an invariant, the model is only that run, and needs no search.
+    is_setup_safe = not scope.first.breaches
     if is_own or bounds.is_uncut:
         model = replace(model, most_states=bounds.most_states)
-    if (is_own or bounds.is_uncut) and not scope.first.breaches:
+    if (is_own or bounds.is_uncut) and is_setup_safe:
         model = replace(model, goals=(*model.goals, *scope.implied_goals()))
         model = scope.with_needed_losses(model)
-    if bounds.is_uncut and not scope.first.breaches:
+    if bounds.is_uncut and is_setup_safe:
         model = replace(model, reduced_search=partial(search_uncut, scope))
     return model

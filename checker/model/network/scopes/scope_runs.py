@@ -6,6 +6,11 @@ event behind each step of a trace, and replays those events after the scope's se
 
 In the other direction, `model_of_run` wraps a failed random run as a model with a single path, so
 that `check` can report it like the counterexample of any search.
+
+A scope's `Wiring` has its roles, its invariant checkers (`judges`), and the actions of its setup
+(`first`). A `Happening` is an event of the search: an arrival, a request, a tick or a fault. Each
+step of a scope's model has a `NodeRule`, except in a model from `model_of_run`, whose only step has
+a `FailedRunRule`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -55,7 +60,9 @@ def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
     rule = FailedRunRule(run, labels)
     broken = dict.fromkeys(breach.invariant for breach in run.player.breaches)
     laws = tuple(
-        Law(*title_of(invariant_named(each)), (PLAYED,), rule.is_going_on) for each in broken
+        # Each of these invariants holds until the last step, and fails there.
+        Law(*title_of(invariant_named(each)), (PLAYED,), rule.is_going_on)
+        for each in broken
     )
     return Model(name, {PLAYED: 0}, (Step("play", "play", (PLAYED,), (PLAYED,), rule),), laws)
 
@@ -93,7 +100,8 @@ def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
                 happening = happening._replace(is_repeated=happening in left)
             if isinstance(happening, Ask):
                 # In a search, a request is made and reaches its frontend in one step.
-                player.do(Deliver(player.do(happening).sent[0].id))
+                (request,) = player.do(happening).sent
+                player.do(Deliver(request.id))
             else:
                 player.do(_action_for(happening, player))
     return Run(player, tuple(each.action for each in player.played))
@@ -118,7 +126,11 @@ def _happenings(model: Model, trace: Trace) -> Iterator[Happening]:
         assert isinstance(step.rule, NodeRule)
         values: list[Any] = [before[name] for name in step.reads]
         wanted = Outcome(move.label, tuple(move.parts[name] for name in step.writes))
-        yield step.rule.taken(*values[:2])[step.rule(*values).index(wanted)].offer.happening
+        # A step's first two variables are its node and the source of its events. The rule returns
+        # one outcome for each of the node's reactions, in the same order.
+        node, source_value = values[:2]
+        reactions, outcomes = step.rule.taken(node, source_value), step.rule(*values)
+        yield reactions[outcomes.index(wanted)].offer.happening
         before = move.parts
 
 
@@ -127,9 +139,12 @@ def _action_for(happening: Happening, player: Player) -> Action:
     if not isinstance(happening, Arrival):
         return happening
     sender, to, message, is_repeated = happening
-    in_flight = player.network.in_flight
-    found = (each for each in in_flight if each[:2] == (sender, to) and in_flight[each] == message)
-    return Deliver(next(found), is_repeated)
+    matching_ids = (
+        message_id
+        for message_id, sent in player.network.in_flight.items()
+        if (message_id.sender, message_id.to) == (sender, to) and sent == message
+    )
+    return Deliver(next(matching_ids), is_repeated)
 
 
 def harm_of(model: Model, trace: Trace) -> str:
@@ -139,8 +154,10 @@ def harm_of(model: Model, trace: Trace) -> str:
         return dict(run_of(model, trace).player.breaches)[trace.law.name]
     judges = _wiring_of(model).judges
     states: list[Mapping[str, Any]] = [trace.initial, *(move.parts for move in trace.moves)]
-    before, last = states[-2:] if trace.moves else states * 2
+    last = states[-1]
+    before = states[-2] if trace.moves else last
     harms = {**judges.in_state(last), **judges.in_step(None, before, last)}
+    # If no safety invariant has that name, the counterexample is about liveness.
     return harms.get(trace.law.name) or str(judges.unserved(last[FACTS], last[CALLS]))
 
 

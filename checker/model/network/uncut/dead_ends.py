@@ -7,6 +7,11 @@ all faults, lifts the scope's bounds, and requires the cluster to recover and se
 
 A *dead end* is a state from which the cluster does not recover. This is only a sample, so a dead
 end that is not picked goes unnoticed.
+
+Each state is tested in four steps: `witness` lists the events that lead to the state, the
+`Replayer` runs them on the scope's model and returns a `Replay`, `played` repeats that in the
+simulator and returns a `Run`, and `served` adds the recovery. The `broken` of either result has the
+names of the violated invariants.
 """
 
 from collections.abc import Callable
@@ -56,11 +61,13 @@ class LivenessSample:
         state = random.choice(path[len(path) // 3 :])
         # A state of the search has a set of states for each node. Pick one from each set.
         chosen = {
-            place: random.choice([*members(states)]) for place, states in enumerate(state.sets)
+            node_index: random.choice([*members(states)])
+            for node_index, states in enumerate(state.sets)
         }
         replay = self.replayer.play(witness(self.graph, state, chosen))
         run = self._run_with_recovery(replay)
-        self.required += run.was_due
+        if run.was_due:  # Liveness was required in this run.
+            self.required += 1
         if not run.broken - self.left_out:
             return None
         # If the run violates an invariant even before the recovery, report that.
@@ -75,7 +82,11 @@ class LivenessSample:
     def _shrunk_violation(
         self, replay: Replay, play: Callable[[Replay], Run], remark: str
     ) -> Trace | None:
-        """Run `replay` with `play`, and return a shrunk counterexample if an invariant fails."""
+        """Run `replay` with `play`, and return a shrunk counterexample if an invariant fails.
+
+        The report prints `remark` with the counterexample. If several invariants fail, the first
+        by name is reported, so that the result is repeatable.
+        """
         name = min(play(replay).broken - self.left_out, default=None)
         if name is None:
             return None

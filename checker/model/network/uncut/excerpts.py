@@ -79,6 +79,7 @@ class SomeFields(Excerpt):
 
     def __init__(self, tripwire: Tripwire, **fields: object) -> None:
         super().__init__(tripwire)
+        # Python finds these attributes directly, so only other names reach `__getattr__`.
         for name, value in fields.items():
             setattr(self, name, value)
 

@@ -12,6 +12,11 @@ puts ghosts into equivalence classes (`_class_of`), and keeps only the first gho
 That is correct if the equivalence is a bisimulation: from all ghosts of a class, the same note must
 lead to the same class and the same verdict. This is not proved. `audit` tests it after the search,
 completely if that takes at most `AUDITED_STEPS` steps, and otherwise only on a sample.
+
+A ghost's `facts.listings[TOPIC]` has all versions of the one topic's metadata, oldest first, and
+each version's `cause` is the command or commit that made it, if any. A `Call` is a client's request
+with its reply. Its `since` and `until` are the indices of the versions that were the latest when it
+began and ended. Raising ReadsMoreError makes the caller search again without merging.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -83,6 +88,7 @@ class GhostClasses:
         """For each class, the first ghost that was found, which represents the class."""
         self.summary = cache(self._summarize)
         self._goals = [each.holds for each in goals if each.reads == (CALLS,)]
+        """The predicates of those conditions of goals that are about the clients' calls."""
         self._sources = [
             (node, source)
             for node, source in system.scope.sources()
@@ -90,9 +96,12 @@ class GhostClasses:
         ]
         """What offers the clients' requests and the faults to each node."""
         self._numbers: dict[Hashable, int] = {}
+        """The number of each class, by the key that `_class_of` gives it."""
         self._steps: list[dict[int, int]] = []
         """For each class, the class to which each note has led."""
         first = ghosts_of(system.scope.first.truth)
+        # The ghost that the scope's setup has left becomes class 0. No step has led to it, so it is
+        # checked as both the start and the end of a step.
         self._number(Ghost(*first, is_broken=bool(judges.in_ghosts(first, first))))
 
     def after(self, ghost: int, note: int) -> int:
@@ -112,7 +121,9 @@ class GhostClasses:
         def is_similar(number: int) -> bool:
             """Whether this class, or the same one without its faults, is in `ghosts`."""
             faultless = self._class_of(self.values[number]._replace(faults=frozenset()))
-            return bool(ghosts & (1 << number | 1 << self._numbers.get(faultless, number)))
+            # The search may never have met the faultless class, which then has no number.
+            faultless_number = self._numbers.get(faultless, number)
+            return bool(ghosts & (1 << number | 1 << faultless_number))
 
         return cache(is_similar)
 
@@ -170,8 +181,10 @@ class GhostClasses:
             facts = after_writes(facts, note.writes)
         if note.listed is not None:
             facts = after_vnode_step(facts, *note.listed, self.judges.now)
-        after = self.judges.after_answers(facts, calls, note.responses)
-        return Ghost(*after, faults, bool(self.judges.in_ghosts((facts, calls), after)))
+        before_replies = facts, calls
+        after_replies = self.judges.after_answers(facts, calls, note.responses)
+        violations = self.judges.in_ghosts(before_replies, after_replies)
+        return Ghost(*after_replies, faults, is_broken=bool(violations))
 
     def _class_of(self, ghost: Ghost) -> Hashable:
         """Return the key that equivalent ghosts share.
@@ -195,12 +208,15 @@ class GhostClasses:
         )
 
     def _summarize(self, number: int) -> GhostSummary:
-        """Return the requests and faults that a ghost enables, with its phase and its rank."""
+        """Return the requests and faults that a ghost enables, with its phase and its rank.
+
+        The phase is the part of the ghost that decides which steps the search keeps apart.
+        """
         ghost, enabled = self.values[number], 0
         for node, source in self._sources:
             for offer in source.offers(ghost.variables()[source.variable]):
-                # Without `left`, a request is the same event under every ghost, so that the node's
-                # cached steps are used again.
+                # A request's offer carries all calls so far in `left`. Without them, it is the same
+                # event under every ghost, so that the node's cached steps are used again.
                 event = offer._replace(left=None) if source.variable == CALLS else offer
                 enabled |= self.system.signals.event(node, event)
         phase = phase_of(ghost.facts, ghost.calls, self.system.scope)
@@ -249,19 +265,22 @@ def _relevant_part(call: Call, history: Sequence[Listing]) -> Hashable:
     checked when it was sent, so little is kept of a call that has ended.
     """
     if isinstance(call.operation, BrokerChange):
+        # Here `since` is a version of the list of brokers, and so no index into `history`.
         return call.since, call.result
     if isinstance(call.result, Health):
         return "answered", call.result.is_healed
     # A call is placed in time by the number of commands that had changed the metadata.
-    index = call.since if call.result is None else call.until or 0
+    index = call.since if call.result is None else (call.until or 0)
     commands_before = sum(listing.cause is not None for listing in history[: index + 1])
     if call.result is not None:
-        refusal = isinstance(call.result, Refusal) and call.result
+        # A refusal is kept, because the request must not take effect later either.
+        refusal = call.result if isinstance(call.result, Refusal) else False
         return commands_before, "answered", refusal, refused_keys(call)
     logs = history[index].topic.logs
     match call.operation:
         case Consume() | Commit():
-            # The reply will be compared with how far each range reached when the call began.
+            # The reply will be compared with how far each range reached when the call began: to its
+            # sealed end (`edge`), or to the end of what clients were told (`promised`).
             ends = ((key, max(log.edge, call.promised.get(key, 0))) for key, log in logs.items())
             return commands_before, Map(ends)
         case Roll(range_id):

@@ -11,6 +11,11 @@ its disk, and its copy of that segment. For example, if each of three stores has
 invariants read nothing else, and the stand-ins of `excerpts` notice if they do.
 
 Nodes are identified by their index, and their states by numbers. `Bits` is a set of such numbers.
+
+`Truth` is what the invariants read: the history variables, and the state of each store.
+`SomeFields`, `OneCopy` and `LastItem` are the stand-ins. Each shows only the values that it was
+given, and raises ReadsMoreError on any other read, which makes the caller search again without
+projections. Their shared `tripwire` remembers such a read, in case an invariant catches the error.
 """
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
@@ -21,7 +26,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.network.invariants.truth import Truth
 from malachi_model.checker.model.network.scopes.ghosts import FAULTS, Facts
 from malachi_model.checker.model.network.scopes.goals import Condition
-from malachi_model.checker.model.network.scopes.links import Arrival, link_name
+from malachi_model.checker.model.network.scopes.links import Arrival, Link, link_name, link_of
 from malachi_model.checker.model.network.uncut.excerpts import (
     LastItem,
     OneCopy,
@@ -68,6 +73,7 @@ class StateChecker:
         self._projections: list[Any] = []
         """For each projection's number, the store or the stand-in that the invariants get."""
         self._numbers: dict[Hashable, int] = {}
+        """The number of each projection, by the values that it shows."""
         self._checks_of_ghost = cache(self._find_checks)
         self._checks_of_facts = cache(self._make_checks)
         self._checks_of_latest = cache(self._make_slim_checks)
@@ -77,10 +83,13 @@ class StateChecker:
 
     def violation_in(self, state: State) -> Selection | None:
         """Return where in a state an invariant is violated or a role has failed, or else None."""
-        if state.sent & self.system.failure or self.ghosts.values[state.ghost].is_broken:
-            return Selection({}, state.sent & self.system.failure)
+        # A role that fails sends the marker `failure` as if it were a message.
+        failure = state.sent & self.system.failure
+        if failure or self.ghosts.values[state.ghost].is_broken:
+            return Selection(chosen={}, needed=failure)
         for check in self._checks_of_ghost(state.ghost):
             segment_id = check.segment.id
+            # For each store, the projections that it can have in this state.
             choices = tuple(
                 [
                     self._projections_of_set(index, state.sets[index], segment_id)
@@ -125,6 +134,7 @@ class StateChecker:
     def _is_broken(self, check: _SegmentCheck, projections: Sequence[int]) -> bool:
         """Whether a segment violates an invariant if the stores have these projections."""
         truth, segment, _ = check
+        # The check's `Truth` is used again for each combination, with other stores put into it.
         truth.stores = dict(
             zip(self._brokers, map(self._projections.__getitem__, projections), strict=True)
         )
@@ -174,6 +184,7 @@ class StateChecker:
 
     def _number_projection(self, node_index: int, state: int, segment_id: SegmentId) -> int:
         """Return the number of a store's projection: what a segment's invariants get to see."""
+        # The invariants get `store`. A stand-in cannot be hashed, so `visible` is the key for it.
         store = visible = self.nodes[node_index].states[state].node
         if self.ghosts.is_slim:
             tripwire, copy = self.system.tripwire, store.copies.get(segment_id)
@@ -196,8 +207,10 @@ class GoalFinder:
 
     def __init__(self, checker: StateChecker, conditions: Sequence[Condition]) -> None:
         self.checker = checker
-        names = checker.ghosts.values[0].variables().keys()
-        self._of_ghosts = [condition for condition in conditions if names >= {*condition.reads}]
+        history_variables = checker.ghosts.values[0].variables().keys()
+        self._of_ghosts = [
+            condition for condition in conditions if {*condition.reads} <= history_variables
+        ]
         """The conditions that read only history variables."""
         self._others = [condition for condition in conditions if condition not in self._of_ghosts]
         self._reads_faults = any(FAULTS in condition.reads for condition in conditions)
@@ -215,9 +228,8 @@ class GoalFinder:
             indices = (self.checker.node_indices.get(name) for name in condition.reads)
             node_index = next((index for index in indices if index is not None), None)
             if node_index not in candidates:
-                candidates[node_index] = dict.fromkeys(
-                    members(1 if node_index is None else state.sets[node_index]), 0
-                )
+                node_states = [0] if node_index is None else members(state.sets[node_index])
+                candidates[node_index] = dict.fromkeys(node_states, 0)  # none needs a message yet
             candidates[node_index] = dict(
                 self._states_meeting(condition, state, node_index, candidates[node_index])
             )
@@ -247,17 +259,19 @@ class GoalFinder:
         """
         values: dict[Any, Any] = self.checker.ghosts.values[state.ghost].variables()
         # The condition is tried on an empty link, and on a link with each single message sent.
-        links: list[tuple[Bits, frozenset[Any]]] = [(0, frozenset())]
+        # Each link comes with the set of the messages that are on it.
+        links: list[tuple[Bits, Link]] = [(0, frozenset())]
         for number in members(state.sent):
             event = self.checker.system.signals.values[number]
             sent = event.arrival if isinstance(event, SliceEvent) else event
             if isinstance(sent, Arrival) and link_name(sent.sender, sent.to) in condition.reads:
-                links.append((1 << number, frozenset({(sent.message, 0)})))
+                links.append((1 << number, link_of(sent.message)))
         for node_state, needed in among.items():
             if node_index is not None:
                 node = self.checker.nodes[node_index]
                 values[node.name] = node.states[node_state].node
             for message, link in links:
+                # The one variable of the condition that `values` lacks is its link.
                 if condition.holds(*(values.get(name, link) for name in condition.reads)):
                     yield node_state, needed | message
                     break

@@ -12,6 +12,11 @@ What binds depends on the history so far, and `TargetPhase` holds the part that 
 The choice of binding messages and of traits affects only speed. With too few, the search includes
 more runs that cannot happen, no replay confirms its alarm, and a stricter search takes over. A new
 kind of message binds by default. Only `is_visible` could hide a bug if it were wrong.
+
+A `Note` says what one step has done that an invariant can see: a request or a fault, stored
+records, changed metadata, or replies to clients. A *move* replaces one replica of a sealed segment,
+and a *lead* is what a primary remembers of its followers' progress. `scope.first` is the run that
+has built the scope's initial state, and `scope.asks` has all requests of the scope.
 """
 
 from collections.abc import Hashable, Iterator, Mapping
@@ -103,8 +108,9 @@ class TargetPhase(NamedTuple):
         """Whether the search has to record a step with this note in the history variables."""
         if note.offer is not None and isinstance(note.offer.happening, QUIET_FAULTS):
             # A fault may be overlooked only if the step does nothing else that an invariant reads.
-            return not (self.is_loose and self.has_one_fault and note == Note(note.offer))
-        if note != Note(stored=note.stored, writes=note.writes):
+            return not (self.is_loose and self.has_one_fault and note == Note(offer=note.offer))
+        does_more_than_store = note != Note(stored=note.stored, writes=note.writes)
+        if does_more_than_store:
             return True
         if partly_healed_after(self.partly_healed, note.writes, self.sealed) != self.partly_healed:
             return True
@@ -115,7 +121,9 @@ class TargetPhase(NamedTuple):
     def is_binding(self, event: object) -> bool:
         """Whether a wide search remembers that the sender of a message has taken its step."""
         if isinstance(event, CaughtUp):
+            # This marks a `Fenced` reply for which the store has first added records to its copy.
             return event.segment_id in self.active
+        # The message to a coordinator that may tick at any time comes wrapped in a `SliceEvent`.
         arrival = event.arrival if isinstance(event, SliceEvent) else event
         if not isinstance(arrival, Arrival):
             # This is the marker for a role that has failed.
@@ -152,7 +160,11 @@ class TargetPhase(NamedTuple):
                 return True
 
     def _needs_its_copy(self, segment_id: SegmentId) -> bool:
-        """Whether records may be lost if a move of this segment picks a disk that lacks them."""
+        """Whether records may be lost if a move of this segment picks a disk that lacks them.
+
+        Only a loose search says no: if every store began with all of the segment's records, and no
+        broker is spare.
+        """
         return not self.is_loose or self.has_spares or segment_id not in self.everywhere
 
     def relevant_traits(self, traits: frozenset[Hashable]) -> Hashable:
@@ -180,10 +192,12 @@ class TargetPhase(NamedTuple):
         if segment_id in self.contested and copy.status is Status.OPEN:
             yield "may confirm a record"
         if self.is_reading and copy.lead is not None:
+            # `held` has the end that each follower has confirmed to this primary.
             yield f"may tell a reader of {max(copy.lead.held.values(), default=0)}"
         if copy.records < self.sealed.get(segment_id, 0) and copy.status is not Status.DAMAGED:
             yield "is short"
         if segment_id in self.sealed and self.has_spares:
+            # A stale copy is removed unless it was made for a later move than the order names.
             yield f"may be swept after move {copy.move}"
 
 
@@ -191,6 +205,7 @@ def _offers_a_move(inventory: Inventory, segment: Segment) -> bool:
     """Whether an inventory shows a copy that was made for the segment's next move.
 
     Such a copy is on a disk outside the replica set, which the coordinator may now add to the set.
+    Its `move` is the number of the move that it was made for, and `moves` counts the finished ones.
     """
     report = inventory.copies.get(segment.id)
     return bool(report and inventory.disk not in segment.replicas and report.move > segment.moves)

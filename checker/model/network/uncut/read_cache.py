@@ -11,7 +11,9 @@ For example, a call reads `a.status`, finds DAMAGED, and returns. Every later in
 gets the same result without a call, whatever its `a.end` is. An input with the status OPEN finds no
 branch, so the function is called, and its reads become a new branch.
 
-Any other use of a stand-in, such as comparing it, makes the cache unusable for good.
+Any other use of a stand-in, such as comparing it, makes the cache unusable for good. The base class
+`Excerpt` refuses such a use: it raises ReadsMoreError, and sets the flag of a shared `Tripwire` in
+case the function catches that error.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -72,7 +74,9 @@ class ReadCache(Generic[Result]):
         self.reads: dict[tuple[int, str], Hashable] | None = None
         """During a call, the values read so far, by the stand-in's serial number and the field."""
         self.serials = count()
+        """Gives each stand-in its serial number."""
         self._trees: dict[Hashable, Any] = {}
+        """For each key, the root of its tree: a `_Decision`, or a result that needed no read."""
 
     @property
     def is_usable(self) -> bool:

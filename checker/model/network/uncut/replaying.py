@@ -3,18 +3,25 @@
 The covering search merges states, and may include runs that cannot happen. So before a violation or
 a goal is reported, its events are replayed on the scope's *plain model*, which has one state for
 each node and takes no shortcut. Whatever happens in that replay can really happen.
+
+A state of the plain model (`Parts`) maps the name of each variable to its value. There is a
+variable for each node, and one for each *link*, which holds the messages in flight from one node to
+another. A `Happening` is an event of the plain model: an arrival, a request, a tick or a fault.
+`Judges` checks the invariants, and returns the violations by the invariants' names.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.model.network.scopes.ghosts import Judges
 from malachi_model.checker.model.network.scopes.links import (
     Arrival,
     Happening,
+    Link,
     NodeRule,
     Offer,
     link_name,
+    link_of,
 )
 from malachi_model.checker.model.network.uncut.rounds import SliceEvent
 from malachi_model.checker.model.network.uncut.system import TargetSystem
@@ -50,6 +57,7 @@ class Replayer:
         for step in model.steps:
             assert isinstance(step.rule, NodeRule)
             source = step.rule.reactions.source
+            # A step that delivers messages takes them from the variable of one link.
             link = source.variable if source.rule_name == "deliver" else None
             self._steps.setdefault(link, []).append((step, step.rule))
 
@@ -99,20 +107,22 @@ class Replayer:
         # The search gave a coordinator only the part of a message that is about one segment.
         # Deliver a complete message with that part, which has really been sent in this run.
         sender, to, _, _ = event.arrival
-        link: Any = state.get(link_name(sender, to), ())
-        originals = self.system.free[to].originals_of(event)
-        return next(
-            (arrival for arrival in originals if (arrival.message, 0) in link), event.arrival
-        )
+        link = cast("Link", state.get(link_name(sender, to), frozenset()))
+        for original in self.system.free[to].originals_of(event):
+            if link_of(original.message) <= link:
+                return original
+        # No such message is in flight, so `play` will find no step for this event and leave it out.
+        return event.arrival
 
     def _move(self, happening: Happening, state: Parts) -> Move | None:
         """Return the plain model's transition for an event in this state, or None."""
-        link = link_name(*happening[:2]) if isinstance(happening, Arrival) else None
+        link = link_name(happening.sender, happening.to) if isinstance(happening, Arrival) else None
         for step, rule in self._steps.get(link, ()):
             values: list[Any] = [state[name] for name in step.reads]
             # A step's first two variables are its node and the source of its events. The rule
             # returns one outcome for each reaction, in the same order.
-            for index, reaction in enumerate(rule.taken(*values[:2])):
+            node, source_value = values[:2]
+            for index, reaction in enumerate(rule.taken(node, source_value)):
                 if reaction.offer.happening == happening:
                     label, written = rule(*values)[index]
                     changed = dict(zip(step.writes, written, strict=True))

@@ -23,7 +23,9 @@ coordinator can break it by remembering something from tick to tick, or by actin
 because of another. `random_walk` tests the assumption, but only on a sample of runs.
 
 Events and states are numbered, and `Bits` is a set of such numbers. A node's *inbox* is the set of
-events that it can take.
+events that it can take. `Signals` does the numbering: `values[n]` is the event with the number n,
+and `events_for[node]` is the set of all events of a node. `take_step` runs the real role on an
+event, which has to be wrapped in an `Offer`.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -162,6 +164,7 @@ def subject_of(message: Message) -> SegmentId | None:
 
 def possible_segments(scope: TargetScope) -> list[SegmentId]:
     """Return the id of each segment that can exist within the bounds of a scope."""
+    # The topic begins with one range, and each command of the scope may add some.
     ranges = 1 + sum(NEW_RANGES.get(type(ask.operation), 0) for ask in scope.asks)
     return [
         SegmentId(RangeId(TOPIC, Seq(number)), Seq(seq))
@@ -189,14 +192,15 @@ class FreeCoordinator:
         self.crashed = crashed(system.scope.nodes[name])
         """Its state after a crash, from which every round begins."""
         self.calls = self.ticked = 0
+        """How many steps the role has taken in rounds, and how many of those were ticks."""
         self.has_new_fields = False
         """Whether a walk has ended in a state with more than the `FAMILIAR_FIELDS`."""
         self.arrivals: dict[Arrival, Bits] = {}
         """Each message that was ever sent to it, with the events that it is for the slices."""
         segments = possible_segments(system.scope) if rounds.is_by_segment else []
-        self.slices = [CoordinatorSlice(self, segment) for segment in segments] or [
-            CoordinatorSlice(self, None)
-        ]
+        # Without segments to divide the work by, the one slice for None takes all of it.
+        subjects: Sequence[SegmentId | None] = segments or [None]
+        self.slices = [CoordinatorSlice(self, segment) for segment in subjects]
 
     def events_of(self, arrival: Arrival) -> Bits:
         """Register a message to this coordinator, and return its events for all slices."""
@@ -215,11 +219,13 @@ class FreeCoordinator:
         """Run the real role from its initial state, on random inputs from the messages in `sent`.
 
         Unlike a round, a walk has many ticks, gets complete messages, and may restart anywhere.
+        As a side effect, this sets `has_new_fields` if the role's state has an unfamiliar field.
         """
         self.check_limits()
         groups: dict[Hashable, list[Arrival]] = {}
         for arrival, events in self.arrivals.items():
-            if not events & ~sent:
+            was_sent = not events & ~sent
+            if was_sent:
                 groups.setdefault(_group_of(arrival), []).append(arrival)
         silence = random.choice(SILENCE_RATES)
         audible = [
@@ -239,7 +245,8 @@ class FreeCoordinator:
                 raise UndecidedError(reason) from error
             self.require_nothing_durable(node)
             sends += [Arrival(self.name, to, message, is_repeated=True) for to, message in more]
-        self.has_new_fields |= not FAMILIAR_FIELDS.issuperset(each.name for each in fields(node))
+        if not FAMILIAR_FIELDS.issuperset(field.name for field in fields(node)):
+            self.has_new_fields = True
         return Walk(self.name, (*usual, *others), tuple(sends))
 
     def _random_events(
@@ -311,8 +318,11 @@ class CoordinatorSlice:
         """The first view with each `_view_key`, which stands for all later ones with that key."""
         self._states: list[Node] = []
         self._numbers: dict[Node, int] = {}
+        """The number of each state of the role, which is its index in `_states`."""
         self._shapes: dict[Hashable, int] = {}
+        """The `_MaskedReport.shape` of each inventory, by all of it except its copies' entries."""
         self._by_reads = ReadCache[tuple[Bits, Bits]]()
+        """The messages and the next state of each tick, by the fields that the tick has read."""
         # Many rounds begin alike, and many inboxes have the same rounds, so each stage is cached.
         self._masked_report = cache(self._mask_report)
         self._state_after_masked_reports = cache(self._receive_masked_reports)
@@ -332,10 +342,12 @@ class CoordinatorSlice:
         if not self._is_about(message):
             return 0
         if segment is not None and isinstance(message, Inventory):
-            copies = Map(pair for pair in message.copies.items() if pair[0] == segment)
+            copies = Map((key, entry) for key, entry in message.copies.items() if key == segment)
             arrival = arrival._replace(message=replace(message, copies=copies))
         elif segment is not None and isinstance(message, View):
             key = self._view_key(arrival, message.topic, segment)
+            # The first view that says this stands for all others. `spared` names the suspected
+            # brokers whose grace period is not over, which concerns every segment.
             arrival = self._views.setdefault((arrival.sender, message.spared, key), arrival)
         return self.system.signals.event(self, SliceEvent(segment, arrival))
 
@@ -354,19 +366,24 @@ class CoordinatorSlice:
             return topic.has_expired(segment)
         wiring = self.system.scope.wiring
         try:
-            informed, _ = take_step(wiring, self._state_after_reports(())[0], Offer(arrival, None))
-            _, sends = take_step(wiring, informed, Offer(self.coordinator.ticks[0], None))
+            restarted, _ = self._state_after_reports(())
+            tick_without_suspects = self.coordinator.ticks[0]
+            informed, _ = take_step(wiring, restarted, Offer(arrival, None))
+            _, sends = take_step(wiring, informed, Offer(tick_without_suspects, None))
             later = tuple(
                 message
                 for _, message in sends
                 if (subject := subject_of(message)) and subject >= segment
             )
         except Exception:  # noqa: BLE001 - a round on this very view raises it again
-            return arrival
+            return arrival  # With itself as its key, the view is merged with no other.
         return listed, range_id in topic.metadata.ranges, topic.is_active(range_id), later
 
     def _sends(self, inbox: Bits) -> Bits:
-        """Return all messages that any round sends, given the reports and replies in `inbox`."""
+        """Return all messages that any round sends, given the reports and replies in `inbox`.
+
+        Raises EndlessError or UndecidedError if the messages or the rounds are too many to try.
+        """
         if inbox.bit_count() > MOST_IN_AN_INBOX:
             values = self.system.signals.values
             raise EndlessError(
@@ -396,12 +413,14 @@ class CoordinatorSlice:
         """
         groups, replies = self._reports_and_replies(inbox)
         choices = product(*((None, *group) for group in groups))
-        # The filter drops None. It drops no report, since event 0 is the system's `failure`.
-        for reports in sorted((tuple(filter(None, choice)) for choice in choices), key=len):
+        selections = (tuple(event for event in choice if event is not None) for choice in choices)
+        for reports in sorted(selections, key=len):
+            # The cached results say whether these reports suffice. Only then is the path sought.
             sends, states = self._results_of_rounds(reports, ())
             after_replies = (self._sends_after_replies(state, replies) for state in members(states))
             if any(sent & wanted for sent in after_replies) or sends & wanted:
                 path = next(path for path, sent in self._paths(reports, replies) if sent & wanted)
+                # A path has ticks as they are, and messages by their numbers.
                 values = self.system.signals.values
                 events = [values[step] if isinstance(step, int) else step for step in path]
                 needed = sum({1 << step for step in path if isinstance(step, int)})
@@ -444,8 +463,8 @@ class CoordinatorSlice:
             results = [self._results_of_rounds(choice, groups[1:]) for choice in choices]
         else:
             results = self._masked_rounds(chosen)
-        # The cache by reads cannot be used, so run the rounds on the real reports.
         if not results:
+            # `_masked_rounds` could not use its cache, so run the rounds on the real reports.
             results = [(sent, 1 << state) for _, sent, state in self._rounds(chosen)]
         sends = states = 0
         for sent, reached in results:
@@ -468,14 +487,17 @@ class CoordinatorSlice:
         shapes = tuple([report.shape for report in masked])
         entries = [entry for report in masked for entry in report.entries]
         results = []
-        for number, tick in enumerate(self.coordinator.ticks):
-            result = self._by_reads.find((shapes, number), entries)
+        for tick_index, tick in enumerate(self.coordinator.ticks):
+            result = self._by_reads.find((shapes, tick_index), entries)
             if result is None:
                 stand_ins = [stand_in for report in masked for stand_in in report.stand_ins]
                 play = partial(self._tick, *self._state_after_masked_reports(reports), tick)
-                result = self._by_reads.call((shapes, number), stand_ins, play)
+                result = self._by_reads.call((shapes, tick_index), stand_ins, play)
+            if result is None:
+                return []
+            sends, _ = result
             # A stand-in may have caused the failure, so let the real reports decide.
-            if result is None or result[0] & self.system.failure:
+            if sends & self.system.failure:
                 return []
             results.append(result)
         return results
@@ -485,14 +507,16 @@ class CoordinatorSlice:
         arrival = self.system.signals.values[event].arrival
         inventory = arrival.message
         if not isinstance(inventory, Inventory):
-            return _MaskedReport(arrival, event)
+            return _MaskedReport(arrival, shape=event)
         keys = sorted(inventory.copies)
         entries = tuple(inventory.copies[key] for key in keys)
         stand_ins = tuple(StandIn(entry, self._by_reads) for entry in entries)
         copies: Any = Map(zip(keys, stand_ins, strict=True))
-        shape = arrival.sender, replace(inventory, copies=Map()), *keys
+        # The first event that agrees in all but the entries gives the shape its number.
+        all_but_entries = arrival.sender, replace(inventory, copies=Map()), *keys
+        shape = self._shapes.setdefault(all_but_entries, event)
         masked = arrival._replace(message=replace(inventory, copies=copies))
-        return _MaskedReport(masked, self._shapes.setdefault(shape, event), entries, stand_ins)
+        return _MaskedReport(masked, shape, entries, stand_ins)
 
     def _receive_masked_reports(self, reports: EventNumbers) -> tuple[Node, Bits]:
         """Like `_receive_reports`, but the role gets the inventories with stand-ins in them."""
@@ -518,7 +542,8 @@ class CoordinatorSlice:
         for tick in self.coordinator.ticks:
             node, sends = self._state_after_reports(reports)
             path: EventPath = (*reports, tick)
-            seen = [self._state_after_reports(())[0]]
+            restarted, _ = self._state_after_reports(())
+            seen = [restarted]
             for count in range(1, self.coordinator.rounds.repeats + 1):
                 # The first time, `node` has received the reports already, and only ticks.
                 for event in path[-1:] if count == 1 else path:
@@ -555,7 +580,7 @@ class CoordinatorSlice:
         self.coordinator.check_limits()
         paths: dict[int, EventPath] = {start: ()}
         queue = [start]
-        for state in queue:
+        for state in queue:  # The loop also visits the states that it appends.
             for reply in replies:
                 after, sent = self._state_after_reply(state, reply)
                 if sent:

@@ -31,15 +31,20 @@ for a real run with the same history. If it finds one, that run is replayed on t
 model*, which takes no shortcut, and the verdict is `broken`. If it finds none, the scope is
 searched again with the wide search, and then if necessary with the exact one. The verdict `holds`
 needs a finished search without any alarm, whose assumptions have passed their tests.
+
+A `State` of the search has a *ghost*, which is the number of a value of the history variables, the
+set of the messages `sent` so far, and a set of possible states for each node. A *goal* is a
+situation that some run has to reach, or else the scope has not tested what it was written for. A
+`Model` calls its invariants *laws*.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import astuple, fields, is_dataclass
 from itertools import islice
 from random import Random
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from malachi_model.checker.model.network.scopes.ghosts import SAFETY, Invariants, Judges
 from malachi_model.checker.model.network.scopes.goals import conditions_of
@@ -97,6 +102,8 @@ The limit applies to violations, and to each goal. Beyond it, a stricter method 
 """
 MOST_STATES_ALONG = 2_000
 """How many states an exact search may visit to confirm one state of a wide search."""
+VIOLATION: Final = None
+"""Takes the place of a goal where the search looks for a run that violates an invariant."""
 
 
 class Method(NamedTuple):
@@ -159,14 +166,12 @@ class Attempt:
         if unknown := self.laws.keys() - _names_of(scope.judges.invariants):
             raise ModelError(f"{model.name}: the covering search cannot check {min(unknown)}")
         # The user may have selected some invariants, and only those are in the model.
-        kinds = astuple(scope.judges.invariants)
-        kept = (tuple(each for each in kind if each.__name__ in self.laws) for kind in kinds)
-        given = scope.judges
-        judges = Judges(scope.layout, Invariants(*kept), given.suspected, given.now)
+        judges = _judges_of_only(self.laws.keys(), scope)
         self.system = system = TargetSystem(
             scope, method.rounds, self._check_limits, is_slim=method.is_slim
         )
         self.nodes = node_sets(system, self._check_limits)
+        """For each node, the tables of its states and of the steps between them."""
         conditions = [each for goal in model.goals for each in conditions_of(goal)]
         self.ghosts = GhostClasses(system, judges, conditions, is_slim=method.is_slim)
         self.checker = StateChecker(self.ghosts, self.nodes)
@@ -178,15 +183,18 @@ class Attempt:
         self.unreached = {
             goal: GoalFinder(self.checker, conditions_of(goal)) for goal in model.goals
         }
+        """The goals that no real run has confirmed yet, each with what looks for it in a state."""
         self.notes: list[str] = []
+        """Lines for the report, which say what was only tested on a sample."""
         self._walks: dict[str, int] = {}
         """For each free coordinator, how many random walks the latest test of its rounds took."""
         self._is_liveness_untested = False
+        """Whether states were sampled for liveness, and it was required in none of them."""
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
         """For each goal, the ghosts (histories) for which a real run was sought.
 
-        The key None is for violations, so it is present as soon as the search has raised an alarm.
+        The key `VIOLATION` is present as soon as the search has raised an alarm.
         """
 
     def run(self) -> Trace | None:
@@ -204,12 +212,12 @@ class Attempt:
             if self.checker.violation_in(state) is not None:
                 if (trace := self._counterexample(state)) is not None:
                     return trace
-                if len(self._tried[None]) == MOST_TRIES:
+                if len(self._tried[VIOLATION]) == MOST_TRIES:
                     break
             else:
                 self._look_for_goals(state)
         # An alarm that no real run confirmed may still be real, so this attempt proves nothing.
-        if None in self._tried:
+        if VIOLATION in self._tried:
             self._retry_more_exactly()
         self._test_rounds(visited)
         for name, walks in self._walks.items():
@@ -220,8 +228,11 @@ class Attempt:
         if any(goal in self._tried for goal in self.unreached):
             self._retry_more_exactly()
         if self.method.is_slim:
-            extent = "all their steps" if self.ghosts.audit() else "a sample of their steps"
+            # The audit raises ReadsMoreError if two merged histories behave differently.
+            is_complete = self.ghosts.audit()
+            extent = "all their steps" if is_complete else "a sample of their steps"
             self.notes.append(f"the invariant checkers treat merged histories alike, on {extent}")
+        # A role or an invariant may have caught a stand-in's ReadsMoreError, so raise it again.
         self.system.tripwire.require_intact()
         return self._check_sampled_runs()
 
@@ -230,7 +241,7 @@ class Attempt:
     ) -> Iterator[Replay]:
         """Yield replayed runs that may confirm what `find` has found in a state of the search.
 
-        `sought` is the goal, or None for a violation. Each history is tried only once.
+        `sought` is a goal or `VIOLATION`. Each history is tried only once, and noted in `_tried`.
         """
         tried = self._tried.setdefault(sought, set())
         if state.ghost in tried or len(tried) == MOST_TRIES:
@@ -264,7 +275,7 @@ class Attempt:
 
     def _counterexample(self, state: State) -> Trace | None:
         """Return a shrunk real run for the violation in a state, or None if none is found."""
-        replays = self._runs_to(None, self.checker.violation_in, state)
+        replays = self._runs_to(VIOLATION, self.checker.violation_in, state)
         replay = next((candidate for candidate in replays if candidate.broken), None)
         if replay is None:
             return None
@@ -301,9 +312,11 @@ class Attempt:
         sends more, this raises _RetryError with the cheapest rounds that send those messages too,
         or UndecidedError if there are none.
         """
-        random, missed = Random(0), list[Walk]()  # noqa: S311 - a repeatable sample
+        random = Random(0)  # noqa: S311 - a repeatable sample
+        missed: list[Walk] = []  # the walks that sent a message which the search did not have
         for name, coordinator in self.system.free.items():
             self._walks[name] = 0
+            # A walk may discover a new field. The walks then go on for longer, until one is missed.
             while self._walks[name] < WALKS or (
                 coordinator.has_new_fields
                 and not missed
@@ -316,7 +329,8 @@ class Attempt:
                     missed.append(walk)
         if not missed:
             return
-        for rounds in ROUNDS_BY_COST[ROUNDS_BY_COST.index(self.method.rounds) + 1 :]:
+        costlier = ROUNDS_BY_COST[ROUNDS_BY_COST.index(self.method.rounds) + 1 :]
+        for rounds in costlier:
             system = TargetSystem(self.scope, rounds, self._check_limits)
             if all(walk.is_explained_by(system) for walk in missed):
                 raise _RetryError(self.method._replace(rounds=rounds))
@@ -373,7 +387,11 @@ class Attempt:
     def report(
         self, trace: Trace | None, stopped_by: str | None = None, *, has_given_up: bool = False
     ) -> Report:
-        """Return the report of the search, as far as it has come."""
+        """Return the report of the search, as far as it has come.
+
+        `trace` is the counterexample, if there is one, and `stopped_by` says what ended the search
+        early. `has_given_up` means that the cause lies in the model, and not in a caller's limit.
+        """
         # A counterexample ends the search early, so the other invariants are unfinished.
         # `with_verdict` derives the verdict of the whole scope at the end.
         verdict: Verdict = "unfinished" if trace or stopped_by else "holds"
@@ -383,6 +401,8 @@ class Attempt:
         }
         if trace is not None:
             laws[trace.law.name] = trace.law
+        # Only these bounds can drop a step. The others are built into the model, so they apply
+        # "always". An unfinished search cannot tell whether it would have hit a bound later.
         bound_status: dict[str, Felt] = {}
         for name in ("most_segments", "most_moves", *self.model.needed_bounds):
             if_not_hit: Felt = "not hit" if verdict == "holds" else "unknown"
@@ -430,8 +450,19 @@ class Attempt:
         """Yield the parts of the scope in which a violation can escape the search."""
         if self.system.free:
             yield SAMPLED_COORDINATOR
+        # The reply to a health check depends on the order of faults, which only a run remembers.
         if any(isinstance(ask.operation, CheckHealth) for ask in self.scope.requests):
             yield "health checks"
+
+
+def _judges_of_only(names: Collection[str], scope: TargetScope) -> Judges:
+    """Return invariant checkers like those of a scope, but for the named invariants only."""
+    given = scope.judges
+    selected = (
+        tuple(invariant for invariant in kind if invariant.__name__ in names)
+        for kind in astuple(given.invariants)
+    )
+    return Judges(scope.layout, Invariants(*selected), given.suspected, given.now)
 
 
 def _names_of(invariants: Invariants) -> frozenset[str]:
@@ -444,8 +475,9 @@ def _endless_text(error: EndlessError) -> str:
     values: list[Any] = [
         each.node if isinstance(each, NodeState) else each for each in error.values
     ]
-    # The values are states of a role, or else events. Blame the field with the most values.
+    # The values are either states of a role, which all declare their `DURABLE` fields, or events.
     if all(is_dataclass(each) and hasattr(each, "DURABLE") for each in values):
+        # Blame the field that has the most different values.
         names = [each.name for each in fields(values[0]) if each.compare]
         widest = max(names, key=lambda name: len({getattr(each, name) for each in values}))
         return f"ever new values of {type(values[0]).__name__}.{widest}"
