@@ -6,6 +6,11 @@ annotations, so that a new message or field of the protocol needs no code here.
 A class becomes an object of its fields. If it can occur in a union with other classes, the object
 also has the class's name in `type`. For example, `Elapse(ms=5)` becomes `{"type": "Elapse", "ms":
 5}`. `docs/reference/target-json.md` has all rules, and `target_schema` returns them as JSON Schema.
+
+A `Term` is any JSON value. A decoder gets a term and its `path` in the document, which it needs
+only for errors. `terms.fields`, `terms.items` and `terms.text` return a term as an object, a list
+or a string, and raise MalformedError if it is something else. A codec's `used()` is its schema for
+use inside another: a `$ref` if the codec has a name, and otherwise the schema itself.
 """
 
 import re
@@ -69,6 +74,7 @@ def alternatives(union: object, revision: int = LATEST) -> list[Any]:
     """Return the members of a union, with each kind of refusal in the place of `Refusal`."""
     found: list[Any] = []
     for each in get_args(union):
+        # `get_origin` turns a generic such as `Delivery[Message]` into its class.
         found += REFUSALS if each is replies.Refusal else [get_origin(each) or each]
     return [each for each in found if has_class(revision, each)]
 
@@ -78,6 +84,7 @@ TAGGED = frozenset(each for union in UNIONS for each in alternatives(union))
 
 def field_types(kind: type, revision: int = LATEST) -> dict[str, Any]:
     """Return the type of each field of a dataclass or a named tuple, in order."""
+    # `Delivery` is generic, so the annotation of its message is only a type variable.
     hints = get_type_hints(kind) | ({"message": Message} if kind is Delivery else {})
     names = [it.name for it in fields(kind)] if is_dataclass(kind) else vars(kind)["_fields"]
     return {name: hints[name] for name in names if has_field(revision, kind, name)}
@@ -106,7 +113,7 @@ class Codecs:
 
     def __init__(self, *, is_brief: bool = False, revision: int = LATEST) -> None:
         self.revision = revision
-        """What a later revision has added is neither written nor read."""
+        """The revision to speak. What a later one has added is neither written nor read."""
         self.is_brief = is_brief
         """Whether a field that has its default is left out in writing."""
         self.book: dict[str, Schema] = {"Integer": wire_codecs.INTEGER_SCHEMA}
@@ -145,6 +152,7 @@ class Codecs:
             return _set(self.of(args[0]))
         if origin is Map:
             keys, values = map(self.of, args)
+            # Codecs are cached, so each `NewType` of `str` has the very codec of `str`.
             return _object(values) if keys is self.of(str) else _pairs(keys, values)
         if issubclass(kind, Enum):
             return wire_codecs.enum_codec(*kind)
@@ -180,11 +188,15 @@ class Codecs:
         """Return the codec of a class. A field that has a default or may be None is optional."""
         codecs = {name: self.of(each) for name, each in field_types(kind, self.revision).items()}
         implied = _nulls(kind) | IMPLIED.get(kind, {})
+        # A field that the JSON leaves out gets its value from `implied`, or else from the class.
+        # `defaults` has both kinds, and so all optional fields.
         defaults = {name: it for name, it in (_defaults(kind) | implied).items() if name in codecs}
         tag: dict[str, Term] = {TAG: kind.__name__} if kind in TAGGED else {}
-        omitted = _defaults(kind) | IMPLIED.get(kind, {}) if self.is_brief else {}
+        # The values at which a field is not written.
+        omitted = (_defaults(kind) | IMPLIED.get(kind, {})) if self.is_brief else {}
 
         def encode(value: object) -> Term:
+            """Return the JSON object of an instance, with its tag if the class has one."""
             return tag | {
                 name: codec.encode(getattr(value, name))
                 for name, codec in codecs.items()
@@ -193,6 +205,7 @@ class Codecs:
 
         def decode(term: Term, path: str) -> object:
             given = terms.fields(term, path)
+            # An unknown field is either one of a later revision, or a mistake.
             for name in given:
                 if name not in codecs and name not in tag:
                     if not has_field(self.revision, kind, name):
@@ -212,7 +225,7 @@ class Codecs:
 
         required: dict[str, Schema] = {name: {"const": word} for name, word in tag.items()}
         required |= {name: it.used() for name, it in codecs.items() if name not in defaults}
-        optional = {name: {**codecs[name].used()} for name in defaults}
+        optional = {name: {**codecs[name].used()} for name in defaults}  # copies, to add to
         for name, default in defaults.items():
             optional[name]["default"] = codecs[name].encode(default)
         sentence = (kind.__doc__ or "").partition("\n")[0]
@@ -229,6 +242,7 @@ class Codecs:
             if name in by_name:
                 return by_name[name].decode(term, path)
             if any(each.__name__ == name for each in members):
+                # The class exists today, but not in this revision.
                 raise MalformedError(too_new(f"{path}: {name}", self.revision))
             said = unknown(f"{TAG} of {path} called", name, by_name, "malachi-model schema target")
             raise MalformedError(said)

@@ -4,6 +4,10 @@ For example, the delivery of a batch to its primary reads `f1 -> b2: Append p1.1
 message is named by its class, so that a reader finds it in `reference/target/messages.py`. A
 message or a field that a change of the design has added is printed with its raw values, so it needs
 no code here.
+
+The name `m` is the module of the messages, and `acts` that of the simulator's actions. A `Played`
+is an action that has happened, and a `Breach` is a violated invariant. `counted(2, "record")` gives
+`2 records`, and `printable` escapes the characters that a terminal cannot show.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -74,7 +78,8 @@ def segment_text(segment: Segment) -> str:
 def topic_text(topic: Topic) -> str:
     """Describe a topic by the last segment of each range, and by what has expired there."""
     logs = [_log_text(topic, range_id, topic.logs[range_id]) for range_id in sorted(topic.logs)]
-    return "; ".join([*([] if topic.exists else ["no such topic"]), *logs])
+    # A deleted topic keeps the logs of its ranges.
+    return "; ".join(logs if topic.exists else ["no such topic", *logs])
 
 
 def _log_text(topic: Topic, range_id: RangeId, log: Log) -> str:
@@ -183,6 +188,7 @@ def result_text(result: m.Result) -> str:  # noqa: PLR0911 - one case for each r
 
 
 def _part_text(part: m.Part) -> str:
+    """Say what became of some records of a batch, which are named by their indices in it."""
     noun = "record" if len(part.places) == 1 else "records"
     return f"{noun} {' '.join(map(str, part.places))} {result_text(part.result)}"
 
@@ -226,6 +232,7 @@ def _ending_text(page: Page) -> str:
 
 
 def _page_text(page: Page) -> str:
+    """Describe a consumer's page: its records, the offsets that it skips, and its cursor."""
     offsets = " ".join(str(record.offset) for record in page.records)
     parts = [f"the records at {offsets}" if offsets else _ending_text(page)]
     for skip in page.skips:
@@ -249,13 +256,17 @@ KNOWN_OPTIONAL_FIELDS = frozenset(
 def message_text(message: m.Message) -> str:
     """Return a message in one line, such as `Append p1.1 to t/r0/s0`."""
     content = _content(message)
-    names = [it.name for it in fields(message)] if content is None else _added_fields(message)
-    parts = [content, *(f"{name} {value_text(getattr(message, name))}" for name in names)]
+    # The fields that `content` does not put in words are printed with their raw values.
+    raw_fields = [it.name for it in fields(message)] if content is None else _added_fields(message)
+    parts = [content, *(f"{name} {value_text(getattr(message, name))}" for name in raw_fields)]
     return printable(f"{type(message).__name__} {', '.join(filter(None, parts))}".rstrip())
 
 
 def _added_fields(message: m.Message) -> list[str]:
-    """Return the fields that a change of the design has added, unless they have their defaults."""
+    """Return the fields that a change of the design has added, unless they have their defaults.
+
+    An added field is recognised by having a default, and not being in `KNOWN_OPTIONAL_FIELDS`.
+    """
     added = []
     for field in fields(message):
         default = field.default if field.default_factory is MISSING else field.default_factory()

@@ -8,6 +8,19 @@ that existed between the request and the reply.
 
 Each function returns the harm in words, or None if its invariant holds. The reply `Unavailable`
 claims nothing, so it violates none of them. `service_invariants` says when it is not allowed.
+
+These terms are used:
+
+- The *sources* of a range are its ancestors, oldest first, and then the range itself. A consumer
+  reads them in that order, so its cursor is a pair: the index of a source, and an offset in it.
+- A range is *retired* once it is split or merged, or its topic is sealed or deleted. A *block* is a
+  range's entry in the metadata, with the keys that the range owns.
+- In a range's log, `start` is the first offset that has not expired, `edge` is where the sealed
+  segments end, and `head` is the active segment, if there is one.
+- A `Listing` is one version of a topic's metadata. `truth.during(call)` has the version that was
+  the latest when the call began, and then all later ones.
+- `promised` has, for each range, the end of what was acknowledged or served to any client.
+- `truth.terms` says what the cluster's revision of the protocol guarantees.
 """
 
 from collections.abc import Iterable
@@ -132,14 +145,14 @@ def _misplaced(truth: Truth, call: Call, records: list[Record], placed: Placemen
     block = truth.block(placed.range_id)
     if placed.range_id.topic != name_of(call.operation) or block is None:
         return f"{name} is acknowledged in {where}, which is not a range of its topic"
-    if not all(_is_in(block, record) for record in records):
+    if not all(_owns(block, record) for record in records):
         return (
             f"{name} is acknowledged in {where}, which does not own the key of one of its records"
         )
     found = _stored(truth, placed.range_id, placed.first, placed.last + 1)
-    if [(record, truth.origin_of(request)) for _, record, request in found] != [
-        (record, call.request) for record in records
-    ]:
+    # A record is stored under the id of its part of the batch. `origin_of` gives the client's id.
+    with_senders = [(record, truth.origin_of(request)) for _, record, request in found]
+    if with_senders != [(record, call.request) for record in records]:
         owners = sorted({request_name(truth.origin_of(request)) for _, _, request in found})
         there = f"{counted(len(found), 'record')} of {listed(owners)}" if found else "nothing"
         offsets = offsets_text(placed.first, placed.last + 1)
@@ -186,12 +199,12 @@ def a_page_has_what_its_cursor_passes(truth: Truth, call: Call) -> str | None:
                     f" or lie beyond its cursor: it goes from offset {at} to offset {until}"
                 )
             # An ancestor also has the keys of other ranges, which this consumer does not get.
-            own = [(offset, record) for offset, record, _ in found if _is_in(block, record)]
+            own = [(offset, record) for offset, record, _ in found if _owns(block, record)]
             expected += [replace(record, offset=offset) for offset, record in own]
             due += [(source, offset) for offset, _ in own]
             if skip is None:
                 break
-            at = until + (skip.offsets or 0)
+            at = until + (skip.offsets or 0)  # `offsets` is the length of the skip, if it is known
     if skips:
         skipped = f"offset {skips[0].from_offset} of {range_name(skips[0].source_range_id)}"
         return f"the page reports a skip from {skipped}, which its cursor does not pass"
@@ -255,6 +268,8 @@ def no_consumer_is_caught_up_while_records_are_stored(truth: Truth, call: Call) 
     cursor = as_cursor(page.cursor)
     for index, source in enumerate(truth.sources(consume.range_id)):
         end = _end_before(truth, call, source)
+        # Cursors compare as pairs. A cursor that is still in an earlier source is lower too, which
+        # is harmless only if this source is empty.
         if end > 0 and cursor < (index, end):
             unread = offsets_text(cursor.offset if cursor.source == index else 0, end)
             return (
@@ -275,7 +290,7 @@ def a_cursor_beyond_the_end_is_refused(truth: Truth, call: Call) -> str | None:
     beyond the end of the range.
     """
     operation = call.operation
-    if not isinstance(operation, Consume | Commit) or _is_wrong(truth, operation):
+    if not isinstance(operation, Consume | Commit) or _has_invalid_arguments(truth, operation):
         return None
     name, sources = request_name(call.request), truth.sources(operation.range_id)
     index, offset = as_cursor(operation.cursor)
@@ -320,11 +335,15 @@ def a_last_page_ends_a_retired_range(truth: Truth, call: Call) -> str | None:
             f"the last page of {name} has the cursor {cursor_text(page.cursor)}, but the range"
             f" ends at {cursor_text(end)}"
         )
-    return _misleading(truth, page, name, retired, created)
+    return _wrong_successors(truth, page, name, retired, created)
 
 
 def _retirement_of(truth: Truth, range_id: RangeId) -> tuple[set[RangeId], set[RangeId]]:
-    """Return the ranges that ended together with a range, and those that began in that step."""
+    """Return the ranges that ended together with a range, and those that began in that step.
+
+    Both sets are empty if the range has not ended.
+    """
+    # The set of the active ranges, in each version of the metadata.
     active = (
         set(filter(listing.topic.is_active, listing.topic.logs))
         for listing in truth.history(range_id.topic)
@@ -335,7 +354,7 @@ def _retirement_of(truth: Truth, range_id: RangeId) -> tuple[set[RangeId], set[R
     return set(), set()
 
 
-def _misleading(
+def _wrong_successors(
     truth: Truth, page: LastPage, name: str, retired: set[RangeId], created: set[RangeId]
 ) -> str | None:
     """Say what is wrong with the successors that the last page of the range `name` gives.
@@ -350,7 +369,9 @@ def _misleading(
         )
     for successor in page.successors:
         led = f"the last page of {name} leads to {range_name(successor.range_id)}"
-        if successor.cursor != (len(truth.sources(successor.range_id)) - 1, 0):
+        # The consumer has read the ancestors, so it goes on in the successor's last source.
+        own_start = (len(truth.sources(successor.range_id)) - 1, 0)
+        if successor.cursor != own_start:
             return f"{led} at {cursor_text(successor.cursor)}, which is not that range's offset 0"
         if set(successor.after) != retired:
             return (
@@ -381,10 +402,12 @@ def a_wrong_request_is_refused(truth: Truth, call: Call) -> str | None:
     """
     if isinstance(call.result, Unavailable) or _is_about_the_cursor(truth, call):
         return None
-    if isinstance(call.result, InvalidArgument | NoVnode) == _is_wrong(truth, call.operation):
+    is_invalid = _has_invalid_arguments(truth, call.operation)
+    is_refused_as_invalid = isinstance(call.result, InvalidArgument | NoVnode)
+    if is_refused_as_invalid == is_invalid:
         return None
     name = request_name(call.request)
-    if _is_wrong(truth, call.operation):
+    if is_invalid:
         return Harm(f"{name} has invalid arguments, and is not refused for them", call.request)
     return Harm(f"{name} is refused for its arguments, although they are valid", call.request)
 
@@ -399,7 +422,7 @@ def _is_about_the_cursor(truth: Truth, call: Call) -> bool:
     return has_cursor and isinstance(call.result, InvalidArgument) and truth.terms.checks_cursors
 
 
-def _is_wrong(truth: Truth, operation: Operation) -> bool:
+def _has_invalid_arguments(truth: Truth, operation: Operation) -> bool:
     """Whether an operation has arguments that are invalid in any state of the cluster."""
     match operation:
         case Produce(_, records):
@@ -410,7 +433,7 @@ def _is_wrong(truth: Truth, operation: Operation) -> bool:
         case Commit(_, _, cursor):
             return any(number < 0 for number in cursor)
         case AddVnode(name):
-            return name not in truth.settings.tokens
+            return name not in truth.settings.tokens  # These name all vnodes that may ever join.
         case _:
             return False
 
@@ -419,13 +442,13 @@ def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | Non
     """[TGT-37] Whatever a reply says about topics, positions or brokers was true at some moment
     between the request and the reply.
     """
-    if isinstance(call.result, Unavailable) or _is_wrong(truth, call.operation):
+    if isinstance(call.result, Unavailable) or _has_invalid_arguments(truth, call.operation):
         return None
     if isinstance(call.operation, AddVnode):
         is_true = call.result == Ok() and call.operation.vnode in truth.joined
     elif isinstance(call.operation, BrokerChange):
         states = truth.memberships[call.since :]
-        is_true = any(_is_so_of_brokers(truth, membership, call) for membership in states)
+        is_true = any(_is_true_of_brokers(truth, membership, call) for membership in states)
     elif isinstance(call.operation, CheckHealth):
         is_true = isinstance(call.result, Health)  # `an_answer_on_health_is_true` checks the rest
     elif isinstance(call.operation, TopicCommand) and not isinstance(call.result, Refusal):
@@ -455,7 +478,7 @@ def _reply_name(result: Result | None) -> str:
     return result.name if isinstance(result, Refusal) else type(result).__name__
 
 
-def _is_so_of_brokers(truth: Truth, membership: Membership, call: Call) -> bool:
+def _is_true_of_brokers(truth: Truth, membership: Membership, call: Call) -> bool:
     """Whether the reply to `AddBroker` or `RetireBroker` is true of this list of brokers."""
     members, retired = truth.members(membership), membership.retired
     match call.operation, call.result:
@@ -478,7 +501,8 @@ def _could_be_too_few(truth: Truth, in_service: AbstractSet[Broker], leaving: Br
     left = in_service - {leaving}
     if not truth.terms.retires_only_spare_brokers:
         return len(left) < truth.settings.replicas
-    # No node can tell a dead broker from a suspected one.
+    # No node can tell a dead broker from a suspected one, so the vnode need not count on those.
+    # The rest have to suffice for the replicas, and for the failure domains of every policy.
     trusted = left - truth.suspected
     policies = (truth.settings.default_policy, *truth.settings.policies.values())
     return len(trusted) < truth.settings.replicas or any(
@@ -521,7 +545,8 @@ def _explains(truth: Truth, listing: Listing, call: Call, result: Result | None)
         case AddVnode() | AddBroker() | RetireBroker() | CheckHealth():
             return False
         case command:
-            return result == controlplane.apply(topic.metadata, command)[1]
+            _, reply = controlplane.apply(topic.metadata, command)
+            return result == reply
 
 
 def _has_succeeded(truth: Truth, call: Call) -> bool:
@@ -570,7 +595,7 @@ def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> st
     """
     if isinstance(call.result, Refusal):
         return None
-    heads = []
+    heads = []  # the active segments that the request had to seal; None for a range without one
     if isinstance(call.operation, Roll):
         heads = [truth.during(call)[0].topic.logs.get(call.operation.range_id, Log()).head]
     if isinstance(call.operation, TopicCommand):
@@ -592,7 +617,7 @@ def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> st
     return None
 
 
-def _is_in(block: Range, record: Record) -> bool:
+def _owns(block: Range, record: Record) -> bool:
     """Whether a range owns the key of a record."""
     return position_of(record.key, block.keyspace_size) in range(block.key_start, block.key_end)
 

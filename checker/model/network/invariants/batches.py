@@ -26,7 +26,11 @@ def is_refused(result: Result | None) -> bool:
 
 
 def parts_of(call: Call) -> list[tuple[list[Record], Result | None]]:
-    """Return the records and the result of each part. A request that is no produce has none."""
+    """Return the records and the result of each part. A request that is no produce has none.
+
+    A part names its records by their indices in the batch (`places`). An index outside the batch is
+    skipped here, because another invariant reports it.
+    """
     if not isinstance(call.operation, Produce):
         return []
     records = call.operation.records
@@ -68,6 +72,8 @@ def in_log(truth: Truth, call: Call) -> list[Record]:
             written.records[place]
             for place, request in enumerate(written.requests)
             if request.number == number
+            # A stored record has the id of its part. `origin_of` gives the client's own id, and the
+            # cheaper test of the number above only spares most of those calls.
             and truth.origin_of(request) == call.request
             and written.start + place < end
         ]

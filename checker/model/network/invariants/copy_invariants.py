@@ -4,7 +4,10 @@ These invariants look at the disks, and not at what clients are told. For exampl
 sealed with one complete copy out of three harms no client until that copy is lost. Looking at the
 disks finds the mistake without having to wait for that fault.
 
-Each function returns the harm in words, or None if its invariant holds.
+Each function returns the harm in words, or None if its invariant holds. It reads the `Truth`, which
+is the checker's record of the whole cluster. There, `promised` has for each range the end of what
+was acknowledged or served, and `written` has the records that were first stored in each segment. In
+a range's log, `head` is the active segment, and `edge` is where the sealed segments end.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,9 @@
 
 They look at all steps of a finished run. Needless work harms no client, so `check` leaves these
 invariants out. Each function returns the waste in words, or None if there is none.
+
+A *move* replaces one replica of a sealed segment. A broker's *grace period* is the number of ticks
+for which it has to be suspected before its copies may be moved away.
 """
 
 from collections import Counter, defaultdict
@@ -35,10 +38,12 @@ def no_short_absence_moves_a_segment(truth: Truth, run: Sequence[Played]) -> str
         history = truth.history(segment.id.range_id.topic)
         old, new = ({disk.broker for disk in form.replicas} for form in (was, segment))
         policies = {truth.policy_of(listing.topic) for listing in history}
+        # A move is justified if it improves the spread under any policy that the topic has had.
         if any(truth.domains(new, policy) > truth.domains(old, policy) for policy in policies):
             continue
         for disk in was.replicas:
             broker = disk.broker
+            # Skip a replica that stays, one on a retired broker, and one that is lost or damaged.
             if broker in new or broker in truth.retired or truth.copy_on(disk, was) is None:
                 continue
             if not _has_had_a_loss(run, broker) and _suspicions(run, broker) < truth.settings.grace:
@@ -71,14 +76,15 @@ def _suspicions(run: Sequence[Played], broker: Broker) -> int:
     These are the ticks at which a coordinator suspects the broker, plus each repeated delivery of a
     message that such a tick has sent.
     """
-    count, sent = 0, set()
+    count, sent = 0, set()  # `sent` has the ids of the messages of those ticks
     for played in run:
         match played.action:
             case Fire(_, suspects) if broker in suspects and isinstance(played.before, Coordinator):
                 count += 1
                 sent |= {envelope.id for envelope in played.sent}
             case Deliver(message_id, is_repeated, is_old) if is_repeated or is_old:
-                count += message_id in sent
+                if message_id in sent:
+                    count += 1
             case _:
                 pass
     return count
@@ -86,6 +92,7 @@ def _suspicions(run: Sequence[Played], broker: Broker) -> int:
 
 def no_record_is_replicated_over_and_over(_truth: Truth, run: Sequence[Played]) -> str | None:
     """[TGT-6] Between two of its ticks, a primary sends a follower each record at most twice."""
+    # For each primary, how often it has sent each (follower, segment, offset) since its last tick.
     since_tick: defaultdict[str, Counter[object]] = defaultdict(Counter)
     for played in run:
         if isinstance(played.action, Fire):

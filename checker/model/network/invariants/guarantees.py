@@ -11,7 +11,10 @@ Each function returns a `Formula`, which is a bool in a run and a term of the so
 which it was opened, primary first, and `listed` is its current one. Its `moves` counts how often a
 replica was replaced, and a copy's `move` is the number of the move for which it was made.
 
-The variable `past` is always the history of the segment in question.
+The variable `past` is always the history of the segment in question. `implies(a, b, c)` means that
+a implies both b and c. The proof follows the batch of one arbitrary request, for which
+`history.is_watched` holds, and a run follows all. `history.is_given` says that the proof already
+assumes a value to be true, which is never so in a run.
 
 The random runs check the same functions. Their docstrings are the sentences in the table of
 messages of `spec/target/messages.md`.
@@ -69,7 +72,8 @@ def was_listed(history: History, segment: Segment) -> Formula:
     is_known = all_of(past.is_opened, equal(segment.start, past.start))
     if seal is None:
         return all_of(is_known, equal(segment.moves, 0), same_disks(segment.replicas, past.first))
-    # A disk that was listed later has a higher number, which protects it from an old `Remove`.
+    # A disk that has joined the replica set since then has a copy that was made for a later move.
+    # That protects the copy from a `Remove` which is based on this older description.
     newcomers = (
         any_of(is_among(disk, segment.replicas), ascending(segment.moves + 1, past.copy(disk).move))
         for disk in past.listed
@@ -100,6 +104,9 @@ def was_log(history: History, range_id: RangeId, log: Log) -> Formula:
     if history.is_given(log, range_id):
         return True
     seq, edge = first_seq_of(log), log.start
+    # The log begins no later than the first segment that has not expired, and only its last segment
+    # may be active. In the loop, `seq` and `edge` are the number and the start that the next
+    # segment has if the view leaves none out before it.
     claims = [ascending(0, seq, history.range(range_id).expired)]
     claims += [segment.seal is not None for segment in log.segments[:-1]]
     for segment in log.segments:
@@ -176,6 +183,7 @@ def is_true_part(history: History, batch: RequestId, part: messages.Part) -> For
 
 def _extends_a_copy(past: SegmentHistory, span: Span) -> Formula:
     """Whether a copy that reaches a span's start is still a prefix with the span's records."""
+    # A copy may only end after a whole batch, so the span must be empty or end there too.
     is_complete = any_of(equal(span.start, end_of(span)), past.is_end(end_of(span)))
     return all_of(ascending(past.start, span.start), past.contains(span), is_complete)
 
@@ -192,6 +200,7 @@ def append(history: History, _to: Address, message: messages.Append) -> Formula:
 def replicate(history: History, to: Address, message: messages.Replicate) -> Formula:
     """The primary wrote these records, and the follower has confirmed all before them."""
     past, start = history.segment(message.segment.id), message.span.start
+    # The receiver is one of the followers, and its copy already reaches the span's start.
     leaves_no_gap = (
         all_of(same_broker(to, disk.broker), ascending(start, past.copy(disk).confirmed))
         for disk in past.first[1:]
@@ -243,6 +252,8 @@ def locate(history: History, _to: Address, message: messages.Locate) -> Formula:
 def remove(history: History, to: Address, message: messages.Remove) -> Formula:
     """The segment has expired, or any replica on this broker has a `move` above `moves`."""
     past, moves = history.segment(message.segment_id), message.moves
+    # A message without `moves` is about an expired segment. Any other is about a stale copy, and
+    # the store ignores it if its copy was made for a later move.
     if moves is None:
         return past.is_expired
     spared = (
@@ -265,6 +276,7 @@ def absent(history: History, _to: Address, message: messages.Absent) -> Formula:
     """The seal leaves the batch out, or the primary never wrote it and takes no more batches."""
     past = history.segment(message.segment_id)
     is_placed, offset = past.place_of(message.request)
+    # `is_placed` says whether the primary has written the batch at all, and `offset` says where.
     is_left_out = all_of(past.is_sealed, implies(is_placed, ascending(past.seal_end, offset)))
     is_full = ascending(history.settings.segment_max_bytes, past.bytes_below(past.written))
     takes_no_more = any_of(is_full, negation(past.copy(past.first[0]).is_open))
@@ -315,6 +327,7 @@ def record_seal(history: History, _to: Address, message: messages.RecordSeal) ->
 def move_replica(history: History, _to: Address, message: messages.MoveReplica) -> Formula:
     """The copy on `new` has a `move` above `moves`, and its broker holds no other replica."""
     past, new = history.segment(message.segment_id), message.new
+    # The only replica that may be on the new disk's broker is the one that is being replaced.
     is_apart = (
         implies(same_broker(disk.broker, new.broker), same_disk(disk, message.old))
         for disk in past.listed
@@ -322,6 +335,7 @@ def move_replica(history: History, _to: Address, message: messages.MoveReplica) 
     return all_of(
         all_of(past.is_opened, past.is_sealed, ascending(message.moves, past.moves)),
         ascending(message.moves + 1, past.copy(new).move),
+        # The vnode applies the message only if no other move has come first.
         implies(equal(message.moves, past.moves), *is_apart),
     )
 
@@ -329,6 +343,8 @@ def move_replica(history: History, _to: Address, message: messages.MoveReplica) 
 def expire(history: History, _to: Address, message: messages.Expire) -> Formula:
     """The segment is sealed. It and all earlier ones exceed `limits`, or else were deleted."""
     past, limits = history.segment(message.segment_id), message.limits
+    # A message without limits is about a deleted topic, whose segments are *covered*: somebody has
+    # asked for their removal. Otherwise `over_limits` counts the segments that exceed the limits.
     is_due = past.is_covered
     if limits is not None:
         is_due = ascending(past.id.seq + 1, history.over_limits(past.id.range_id, limits))
@@ -340,8 +356,10 @@ def expire(history: History, _to: Address, message: messages.Expire) -> Formula:
 
 def view(history: History, to: Address, message: messages.View) -> Formula:
     """The vnode once had each segment as shown. A view for a coordinator leaves none out."""
-    # Retention would take the segments that a partial view leaves out for as old as the next one.
+    # A coordinator needs all segments. If it expires one, all earlier ones go with it, so retention
+    # would treat any that a partial view leaves out as if they were as old as the next one shown.
     needs_all = history.is_coordinator(to)
+    # If that is plainly False, and not a term of the solver, the implication need not be built.
     is_enough = needs_all is False or implies(needs_all, omits_nothing(message.topic))
     return all_of(was_topic(history, message.topic), is_enough)
 
@@ -359,6 +377,8 @@ def response(history: History, _to: Address, message: messages.Response) -> Form
     if isinstance(result, messages.Parts):
         return all_of(*(is_true_part(history, request, part) for part in result.parts))
     if isinstance(result, Page) and result.records:
+        # A page's records all come from the range that its cursor points into, which is the
+        # consumer's own range or an ancestor.
         cursor = result.cursor
         source = history.source_of(request, cursor) if isinstance(cursor, Cursor) else None
         return source is not None and _is_served_from(history, source, result)

@@ -56,6 +56,7 @@ class CopyHistory(NamedTuple):
     confirmed: int
     """Where the copy ended when it was last open. No acknowledgement can count on more."""
     move: int
+    """The number of the replica move for which healing has made the copy, or else 0."""
 
     @property
     def is_open(self) -> Formula:
@@ -65,7 +66,7 @@ class CopyHistory(NamedTuple):
     @property
     def is_sound(self) -> Formula:
         """Whether the copy is intact, which means that it is open or fenced."""
-        return ascending(self.status, FENCED)
+        return ascending(self.status, FENCED)  # These two come first in `STATUSES`.
 
     def holds_unless_damaged(self, end: int) -> Formula:
         """Whether the copy has all records below `end`, or has lost them by damage."""
@@ -78,6 +79,7 @@ class RangeHistory(NamedTuple):
     opened: int
     """The segments below this number have been opened."""
     expired: int
+    """The segments below this number have expired."""
     covered: int
     """A request covers the removal of the segments below this number."""
 
@@ -93,7 +95,9 @@ class SegmentHistory(ABC):
     first: tuple[Disk, ...]
     """The replicas with which it was opened; the primary is the first."""
     listed: tuple[Disk, ...]
+    """The replicas that it has now."""
     moves: int
+    """How often one of its replicas has been replaced."""
     is_sealed: Formula
     seal_end: int
     sealed_at: int
@@ -226,18 +230,21 @@ def majority(formulas: Iterable[Formula]) -> Formula:
 
 def end_of(span: Span) -> int:
     """Return the offset after a span's last record, without asking the code under test."""
-    count: int | None = getattr(span.records, "size", None)  # the proof's records have any number
+    # In the proof, the number of records is an unknown. `len` cannot return that, so it is `size`.
+    count: int | None = getattr(span.records, "size", None)
     return span.start + (len(span.records) if count is None else count)
 
 
 def first_seq_of(log: Log) -> int:
     """Return the number of a log's first listed segment, without asking the code under test."""
+    # `next_seq` is the number of the next segment, and a partial view has `omitted` some others.
     return log.next_seq - len(log.segments) - log.omitted
 
 
 def same_broker(one: object, other: object) -> Formula:
     """Whether two addresses are equal. In the proof, a broker's name is an integer."""
-    one, other = getattr(one, "code", one), getattr(other, "code", other)  # of any string
+    # Any other unknown string of the proof has the integer that stands for it in `code`.
+    one, other = getattr(one, "code", one), getattr(other, "code", other)
     if isinstance(one, int) and isinstance(other, int):
         return equal(one, other)
     return one == other
@@ -287,7 +294,10 @@ def segments_due(
     log = view.logs[range_id]
     sealed = [(it.id, it.seal) for it in log.segments if it.seal is not None]
     is_due = equal(log.omitted, 0)
+    # Nothing is due in a view that leaves segments out, because those would have to be due too.
     for place, (segment_id, seal) in enumerate(sealed):
+        # A segment is over the limit of size if it and the later sealed ones together exceed it.
+        # A deleted topic has no ranges in its metadata.
         kept_bytes = sum(later.size for _, later in sealed[place:])
         is_over = range_id not in view.metadata.ranges or any_of(
             limits.max_age_ms is not None

@@ -8,6 +8,10 @@ To check every invariant after every step would be slow, so the judge checks onl
 touched. For example, when b2 stores a record of t/r0/s0, it checks the invariants about that
 segment's copies. When a frontend replies to a client, it checks those about that reply. A violation
 is called a `Breach` in the code.
+
+A `Played` is one step that has happened: its action, the node that it reached, that node's state
+`before` it, and the messages `sent`. States are immutable, and a role keeps the same object for
+whatever it does not change. So this module uses `is` to skip unchanged parts cheaply.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -107,7 +111,9 @@ class Judge:
         self.truth.joined = settings.first_ring
         self.truth.terms = terms_of(network.layout.revision)
         self.losses = Losses(network, self.truth)
+        """What faults have destroyed so far."""
         self._layout = network.layout
+        """The layout as last seen. The network replaces it when it gets a further store."""
         self._flaws: dict[RequestId, Flaws] = {}
         """For each check of health, what was wrong when it was asked for."""
         self._ruled_out = Gone()
@@ -124,6 +130,8 @@ class Judge:
         if played.node is None:
             return []
         breaches: list[Breach] = []
+        # A delivery that leaves its node as it was needs no check. A tick always does, because the
+        # truth also follows the coordinators' clocks.
         if self.network.nodes[played.node] is not played.before or played.message is None:
             breaches += self._node_changed(played, played.node)
         # A reply is checked when it is sent, because a client could get it at once.
@@ -134,13 +142,15 @@ class Judge:
             self.history.observe(played)
             harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
             name = each_message_keeps_its_guarantee.__name__
-            breaches += [Breach(name, harm) for harm in harms if harm is not None][:1]
+            false_guarantees = [Breach(name, harm) for harm in harms if harm is not None]
+            breaches += false_guarantees[:1]
         return breaches
 
     def _stores_installed(self, played: Played) -> None:
         """Begin to follow the stores that were added to the network since the previous step."""
         self._layout = self.network.layout
         for broker in self._layout.brokers:
+            # The truth has not seen this step yet, so it needs the store's state from before it.
             store = played.before if played.node == broker else self.network.nodes[broker]
             assert isinstance(store, Store)
             self.stores.setdefault(broker, store)
@@ -169,7 +179,7 @@ class Judge:
                 is_loss = isinstance(played.action, LoseDisk | DamageCopy)
                 yield from self._copies_changed(before, after, is_loss=is_loss)
         elif isinstance(after, Vnode) and isinstance(before, Vnode):
-            if after.ring is not before.ring and after.ring:
+            if after.ring is not before.ring and after.ring:  # Only a vnode that joined has one.
                 truth.joined |= {after.name}
             if after.membership is not before.membership:
                 yield from self._brokers_changed(after)
@@ -190,7 +200,8 @@ class Judge:
         changed = [
             key for key, copy in new.items() if (was := old.get(key)) is not copy and was != copy
         ]
-        if len(old) + len(changed) > len(new):  # Otherwise no copy can have disappeared.
+        # `changed` includes each added copy. So if any copy has disappeared, this sum is too large.
+        if len(old) + len(changed) > len(new):
             changed += [key for key in old if key not in new]
         for segment_id in sorted(changed):
             if segment_id in new:
@@ -236,6 +247,7 @@ class Judge:
             change = latest_change(truth, name)
             assert change is not None
             yield from breaches_of(LISTING_INVARIANTS, truth, change)
+            # `was` is the segment before the change, or None if it has just been opened.
             for was, segment in change.segments:
                 if was is None:
                     self.losses.note_opening(before, segment)
@@ -251,6 +263,7 @@ class Judge:
         before, truth.promised = truth.promised, truth.promised_after(call)
         yield from breaches_of(ANSWER_INVARIANTS, truth, call)
         if call.request in self._flaws:
+            # The request is a health check.
             yield from self._health_told(call, self._flaws[call.request])
         # A reply that acknowledges or serves further records requires a majority to have them.
         if truth.promised is not before:
@@ -263,6 +276,7 @@ class Judge:
         """Check the reply to a health check. `flaws` is what was wrong when it was requested."""
         if isinstance(call.result, Health) and call.result.is_healed:
             self.losses.note_yes(flaws.losses, flaws.gone.brokers)
+            # From now on, no replica set may contain what was gone when this check was requested.
             disks, brokers = self._ruled_out
             self._ruled_out = Gone(disks | flaws.gone.disks, brokers | flaws.gone.brokers)
         checkup = Checkup(call, flaws, self.losses)

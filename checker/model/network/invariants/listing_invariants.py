@@ -5,6 +5,12 @@ has added a version, these invariants compare it with the version before. For ex
 was sealed at offset 3 before the change, it has to be sealed at offset 3 afterwards too.
 
 Each function returns the harm in words, or None if its invariant holds.
+
+A listing's `cause` is the message that led to it: `Operate` for an operator's command, or `Forward`
+for a commit. In a range's `Log`, `start` is the first offset that has not expired, `edge` is where
+the sealed segments end, and `head` is the active segment, if there is one. The variable `was` is a
+segment as it was before the change, or None if the change has opened it. `truth.terms` says what
+the cluster's revision of the protocol guarantees.
 """
 
 from collections.abc import Iterator
@@ -64,7 +70,7 @@ def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, L
     """Yield each range whose segments may have changed, with its log before and after."""
     for range_id in sorted({*before.logs, *after.logs}):
         old, new = before.logs.get(range_id, Log()), after.logs.get(range_id, Log())
-        if old is not new:
+        if old is not new:  # A vnode keeps the same object for a log that it has not changed.
             yield range_id, old, new
 
 
@@ -74,13 +80,14 @@ def no_offset_or_id_is_used_twice(truth: Truth, change: Change) -> str | None:
     """
     before, after = change.before.topic, change.after.topic
     for range_id, old, new in _changed_logs(before, after):
-        end: int | None = new.start
+        end: int | None = new.start  # where the next segment must begin; None after an active one
         for segment in new.segments:
             if segment.start != end:
                 begins = f"{segment_name(segment.id)} begins at offset {segment.start}"
                 ends = "is still active" if end is None else f"ends at offset {end}"
                 return Harm(f"{begins}, but what comes before it in the range {ends}", segment.id)
             end = None if segment.seal is None else segment.seal.end
+        # The start of a log moves only when segments expire, so an empty log has to keep it.
         if new.edge < old.edge or (not old.segments and new.start != old.start):
             return f"the end of {range_name(range_id)} jumps from offset {old.edge} to {new.edge}"
     used = {segment.id for segment in change.before.expired}
@@ -118,7 +125,8 @@ def a_seal_is_final_and_true(truth: Truth, change: Change) -> str | None:
                     f" but its records end at offset {content.end} and have {content.size} bytes",
                     segment.id,
                 )
-            # Retention counts from this time.
+            # Retention counts from the seal's time, so an earlier one would delete records too
+            # soon. It may be ahead of this vnode's clock, but only as far as a clock has been.
             latest = max(listing.now for listing in truth.history(segment.id.range_id.topic))
             if not change.after.now <= segment.seal.sealed_at <= latest:
                 stamped = f"the seal of {name} has the time {segment.seal.sealed_at:,} ms"
@@ -156,7 +164,7 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
             if covered < (policy.min_domains or 0):
                 opens = f"{segment_name(segment.id)} opens in {counted(covered, 'failure domain')}"
                 return Harm(f"{opens}, but its policy requires {policy.min_domains}", segment.id)
-        elif was.replicas != segment.replicas and _is_thinned(truth, was, segment):
+        elif was.replicas != segment.replicas and _loses_a_required_domain(truth, was, segment):
             old, new = (listed([disk.broker for disk in it.replicas]) for it in (was, segment))
             return Harm(
                 f"{segment_name(segment.id)} moves from {old} to {new}, which span fewer failure"
@@ -166,11 +174,13 @@ def records_are_kept_where_the_operator_asked(truth: Truth, change: Change) -> s
     return None
 
 
-def _is_thinned(truth: Truth, was: Segment, segment: Segment) -> bool:
+def _loses_a_required_domain(truth: Truth, was: Segment, segment: Segment) -> bool:
     """Whether a move takes away a failure domain that the topic's policy requires."""
     history = truth.history(segment.id.range_id.topic)
-    # An earlier revision may follow any policy that its coordinator can have seen.
-    for listing in history[-2:] if truth.terms.moves_by_policy_of_the_moment else history:
+    # The move is allowed if it suits the policy in one of these versions. Today that has to be the
+    # version just before it. An earlier revision may follow any that its coordinator can have seen.
+    versions = history[-2:] if truth.terms.moves_by_policy_of_the_moment else history
+    for listing in versions:
         if listing.topic.segment(segment.id) == was:
             policy = truth.policy_of(listing.topic)
             before, after = (
@@ -211,7 +221,8 @@ def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | Non
     """[TGT-50] A segment expires only after it is sealed. Either its topic was deleted, or at some
     moment it exceeded the retention policy that its topic had at that same moment.
     """
-    for segment in change.after.expired[len(change.before.expired) :]:
+    newly_expired = change.after.expired[len(change.before.expired) :]
+    for segment in newly_expired:
         versions = _with_last_clocks(truth, change.after.topic.name)
         name = segment_name(segment.id)
         if segment.seal is None:
@@ -246,6 +257,7 @@ def _may_expire(truth: Truth, topic: Topic, segment: Segment, clock: int) -> boo
     age = clock - known.seal.sealed_at
     if limits.max_age_ms is not None and age > limits.max_age_ms:
         return True
+    # The limit of size applies to this segment and all later sealed ones together.
     later = [each for each in topic.logs[segment.id.range_id].segments if each.id >= segment.id]
     size = sum(each.seal.size for each in later if each.seal is not None)
     return limits.max_bytes is not None and size > limits.max_bytes
@@ -257,21 +269,22 @@ def a_batch_is_stored_at_most_once(truth: Truth, change: Change) -> str | None:
     """
     for was, segment in change.segments:
         if segment.seal is None or (was is not None and was.seal is not None):
-            continue
+            continue  # Only a segment that this change seals has to be checked.
         content = truth.content(segment)
+        # For each client's request, the keys that the segment has records of.
         keys: dict[RequestId, set[bytes | None]] = {}
         for request, record in zip(content.requests, content.records, strict=False):
             keys.setdefault(truth.origin_of(request), set()).add(record.key)
-        for request, sealed in keys.items():
+        for request, sealed_keys in keys.items():
             call, name = truth.calls.get(request), request_name(request)
             if call is None or not isinstance(call.operation, Produce):
                 said = f"{segment_name(segment.id)} has records of {name}, which is not a produce"
                 return Harm(said, segment.id)
-            if sealed & refused_keys(call):
+            if sealed_keys & refused_keys(call):
                 said = f"{name} was refused, but its records are in {segment_name(segment.id)}"
                 return Harm(said, request)
             found, sent = in_log(truth, call), call.operation.records
-            for key in sorted(sealed, key=repr):
+            for key in sorted(sealed_keys, key=repr):  # A key may be None, which has no order.
                 stored, wanted = with_keys(found, {key}), with_keys(sent, {key})
                 if stored != wanted:
                     return Harm(_miscount(name, len(stored), len(wanted)), request)
@@ -293,6 +306,7 @@ def no_batch_goes_into_a_full_segment(truth: Truth, change: Change) -> str | Non
     for was, segment in change.segments:
         if segment.seal is not None and was is not None and was.seal is None:
             content = truth.content(segment)
+            # A segment only grows, so it suffices to check its size where the last batch begins.
             last = content.offset_of(content.requests[-1]) if content.requests else None
             before_last = content.between(content.start, content.start if last is None else last)
             if before_last.size >= truth.settings.segment_max_bytes:
@@ -315,6 +329,8 @@ def a_topic_changes_only_as_an_operator_asked(truth: Truth, change: Change) -> s
         return f"the ranges, the state or the policy of {after.name} change without a command"
     expected, _ = controlplane.apply(before.metadata, cause.command)
     if isinstance(cause.command, CreateTopic) and not before.exists:
+        # The target gives a new topic's range an id that was never used, which the documented
+        # control plane does not. So the ranges are compared without their ids.
         is_right = list(after.metadata.ranges.values()) == list(expected.ranges.values())
     else:
         is_right = after.metadata == expected
@@ -339,6 +355,7 @@ def no_command_takes_effect_twice_or_too_late(truth: Truth, change: Change) -> s
         return Harm(f"the command {name} is applied a second time", cause.request)
     if is_refused(call.result):
         return Harm(f"the command {name} is applied after it was refused", cause.request)
+    # `until` is the index of the version that was the latest when the request ended, if it has.
     if call.until is not None and any(
         isinstance(each.cause, Operate) for each in earlier[call.until + 1 :]
     ):
@@ -366,7 +383,8 @@ def no_committed_position_is_forgotten(truth: Truth, change: Change) -> str | No
     }
     for key in sorted({*before, *after}):
         old, new = before.get(key), after.get(key)
-        whose = f"the position of the group {key[0]} in {range_name(key[1])}"
+        group, range_id = key
+        whose = f"the position of the group {group} in {range_name(range_id)}"
         if new is None:
             return f"{whose}, which was {cursor_text(before[key])}, vanishes"
         if old is not None and new < old:

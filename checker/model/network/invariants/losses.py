@@ -8,6 +8,11 @@ Each loss is assessed once, when it happens. If the protocol later puts a lost d
 set, or deletes a copy by itself, that is its own doing and excuses nothing. After a health check
 has reported a healthy result, the next loss of one disk forfeits nothing, whatever it destroys,
 because the operator was told that this loss is safe.
+
+A vnode first *proposes* a segment, and opens it once the replicas have answered. A loss in between
+can already leave the proposed segment without a majority, so proposals are assessed too. A *move*
+replaces one replica of a sealed segment. `truth.listed()` yields the segments that are in the
+metadata now, and `truth.is_whole` says whether a disk has all records of a sealed segment.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -44,16 +49,21 @@ class Losses:
         self.disks: set[Disk] = set()
         """The disks that were replaced by empty ones, and those of dead brokers."""
         self.damaged: set[tuple[Disk, SegmentId]] = set()
+        """The copies that a fault has ever damaged, even if they were healed since."""
         self.whole_copies: dict[SegmentId, dict[Disk, int]] = {}
         """The complete copies that faults have destroyed, each with its segment's `moves` then."""
         self.count = 0
         """How many losses there were, without those of drained brokers."""
         self._forfeited: set[Stake] = set()
         self._opened: set[Proposed] = set()
+        """The proposals that have become real segments."""
         self._drained: set[Broker] = set()
         """The brokers that were retired before a healthy result, and so may be switched off."""
         self._count_at_yes = -1
-        """What `count` was when the latest health check with a healthy result was requested."""
+        """What `count` was when the latest health check with a healthy result was requested.
+
+        It is -1, which no count equals, until there is such a result.
+        """
 
     @property
     def forfeited(self) -> set[SegmentId]:
@@ -76,11 +86,11 @@ class Losses:
         disk = played.before.disk
         match played.action:
             case LoseDisk() | Stop(is_final=True):
-                self._forfeited |= self._in_need_of({disk})
+                self._forfeited |= self._forfeited_by_loss_of({disk})
                 self._note_loss(disk, self.truth.listed())
                 self.disks.add(disk)
             case DamageCopy(_, segment_id):
-                self._forfeited |= self._in_need_of({disk}) & {segment_id}
+                self._forfeited |= self._forfeited_by_loss_of({disk}) & {segment_id}
                 self._note_loss(disk, (it for it in self.truth.listed() if it.id == segment_id))
                 self.damaged.add((disk, segment_id))
             case _:
@@ -88,7 +98,8 @@ class Losses:
 
     def _note_loss(self, disk: Disk, segments: Iterable[Segment]) -> None:
         """Count one loss on a disk, and record which complete copies of `segments` it destroys."""
-        self.count += disk.broker not in self._drained
+        if disk.broker not in self._drained:
+            self.count += 1
         for segment in segments:
             if self.truth.is_whole(disk, segment):
                 self.whole_copies.setdefault(segment.id, {})[disk] = segment.moves
@@ -101,7 +112,8 @@ class Losses:
 
     def note_joining(self, disk: Disk) -> None:
         """Count it as a loss if an operator adds a disk that is gone."""
-        self.count += self.is_lost(disk)
+        if self.is_lost(disk):
+            self.count += 1
 
     def note_yes(self, count: int, retired: Iterable[Broker]) -> None:
         """Record a healthy result, with `self.count` and the retired brokers as of its request."""
@@ -115,12 +127,14 @@ class Losses:
 
     def allows(self, broker: Broker, segment_id: SegmentId | None = None) -> bool:
         """Whether a broker can lose its disk, or its copy of one segment, and forfeit nothing."""
-        in_need = self.forfeited_without({broker})
-        return not in_need if segment_id is None else segment_id not in in_need
+        forfeited = self.forfeited_without({broker})
+        return not forfeited if segment_id is None else segment_id not in forfeited
 
     def forfeited_without(self, brokers: Collection[Broker]) -> set[Stake]:
         """Return what would be left without a majority if these brokers died now."""
-        return self._in_need_of({self.truth.stores[each].disk for each in brokers} - self.disks)
+        return self._forfeited_by_loss_of(
+            {self.truth.stores[each].disk for each in brokers} - self.disks
+        )
 
     def segments_among(self, stakes: Iterable[Stake]) -> set[SegmentId]:
         """Return the ids of the segments among `stakes`. A proposal counts once it has opened."""
@@ -130,9 +144,10 @@ class Losses:
             if not isinstance(stake, Proposed) or stake in self._opened
         }
 
-    def _in_need_of(self, disks: set[Disk]) -> set[Stake]:
+    def _forfeited_by_loss_of(self, disks: set[Disk]) -> set[Stake]:
         """Return the segments and proposals that losing these disks now would forfeit."""
         disks = {disk for disk in disks if disk.broker not in self._drained}
+        # A healthy result has told the operator that this loss is safe, so it excuses nothing.
         if not disks or (self.is_permitted and len(disks) == 1):
             return set()
         stakes: set[Stake] = {each.id for each in self.truth.listed() if self._needs(each, disks)}

@@ -4,6 +4,10 @@ The guarantees (`guarantees.py`) are statements about the past, such as "b2 once
 records below 5". `RunHistory` records that past while a run goes on, so that the same functions
 which the proof gives to a solver can be evaluated on real values. A false guarantee harms no client
 by itself, but it shows that the proof does not fit the roles.
+
+The `Truth` is the checker's record of all disks, metadata and requests. Segments are numbered from
+0 within their range, so "the number below which" something holds is also a count of segments. A
+coordinator's *view* is its cached copy of a topic's metadata.
 """
 
 from collections.abc import Iterator
@@ -74,7 +78,7 @@ class RunHistory(History):
         """For a range and some limits, the number below which segments have exceeded them."""
 
     def observe(self, played: Played) -> None:
-        """Take note of a step that the truth already has."""
+        """Record a step. Call this after the `Truth` has been updated with the same step."""
         before = played.before
         after = None if played.node is None else self.network.nodes[played.node]
         if isinstance(after, Store) and after is not before:
@@ -87,9 +91,9 @@ class RunHistory(History):
                 self.opened.setdefault(segment.id, segment)
                 self.latest[segment.id] = segment
         elif isinstance(before, Coordinator) and isinstance(played.action, Fire):
-            self._note_requests(before, self.network.clock_of(played.action.node))
+            self._note_expirable(before, self.network.clock_of(played.action.node))
 
-    def _note_requests(self, coordinator: Coordinator, now: int) -> None:
+    def _note_expirable(self, coordinator: Coordinator, now: int) -> None:
         """Record which segments a coordinator may ask to expire, given its views at this tick."""
         for view in coordinator.views.values():
             settings = self._settings_for(view)
@@ -98,6 +102,7 @@ class RunHistory(History):
                 if not due:
                     continue
                 count = due[-1].seq + 1
+                # In a topic that still exists, they may expire only while it has these limits.
                 if needs_policy(self.terms, view, range_id):
                     key = (range_id, limits_of(settings, view))
                     self.exceeded[key] = max(count, self.exceeded.get(key, 0))
@@ -148,27 +153,28 @@ class RunHistory(History):
         The id of a part, such as `p1#2`, has the client's name and then the numbers of ranges. It
         stands for those records of the client's batch whose keys all these ranges own.
         """
-        call, seqs = self.truth.calls.get(request), list[str]()
+        call = self.truth.calls.get(request)
+        range_numbers: list[str] = []
         if call is None:
-            client, *seqs = request.client.split(PART_MARK)
+            client, *range_numbers = request.client.split(PART_MARK)
             call = self.truth.calls.get(RequestId(client, request.number))
         if call is None or not isinstance(call.operation, Produce):
             return ()
         topic, records = call.operation.topic, call.operation.records
-        for seq in seqs:
-            block = (
-                self.truth.block(RangeId(topic, Sequence(int(seq)))) if seq.isdecimal() else None
-            )
-            if block is None:
+        for number in range_numbers:
+            if not number.isdecimal():
                 return ()
-            owned = range(block.key_start, block.key_end)
+            key_range = self.truth.block(RangeId(topic, Sequence(int(number))))
+            if key_range is None:
+                return ()
+            owned = range(key_range.key_start, key_range.key_end)
             records = tuple(
-                it for it in records if position_of(it.key, block.keyspace_size) in owned
+                it for it in records if position_of(it.key, key_range.keyspace_size) in owned
             )
         return records
 
     def some_parts(self, batch: RequestId) -> set[RequestId]:
-        """Return the ids under which records of a batch were written."""
+        """Return the ids under which records of a batch were written: its own, or its parts'."""
         return {
             request
             for span in self.truth.written.values()
@@ -186,7 +192,7 @@ class RunHistory(History):
         return isinstance(self.network.nodes.get(node), Coordinator)
 
     def source_of(self, request: RequestId, cursor: Cursor) -> RangeId | None:
-        """Return the range that a cursor of a consume points into."""
+        """Return the range that a cursor of a consume points into: its own, or an ancestor."""
         operation = self.truth.calls[request].operation
         sources = self.truth.sources(operation.range_id) if isinstance(operation, Consume) else ()
         return sources[cursor.source] if 0 <= cursor.source < len(sources) else None
@@ -196,22 +202,25 @@ class _RunSegment(SegmentHistory):
     """The history of one segment in a run."""
 
     def __init__(self, history: RunHistory, segment_id: SegmentId) -> None:
-        never = Segment(segment_id, 0, history.settings.first_disks, 0)
-        latest = history.latest.get(segment_id, never)
+        # A segment that was never opened gets arbitrary values, and its `is_opened` is false.
+        unopened = Segment(segment_id, start=0, replicas=history.settings.first_disks, opened_at=0)
+        latest = history.latest.get(segment_id, unopened)
         self.id, self.range = segment_id, history.range(segment_id.range_id)
         self.start, self.listed, self.moves = latest.start, latest.replicas, latest.moves
-        self.first = history.opened.get(segment_id, never).replicas
+        self.first = history.opened.get(segment_id, unopened).replicas
         self.is_sealed = latest.seal is not None
         self.seal_end = 0 if latest.seal is None else latest.seal.end
         self.sealed_at = 0 if latest.seal is None else latest.seal.sealed_at
-        self._history, self._span = history, history.truth.written.get(segment_id, Span(self.start))
+        self._history = history
+        self._span = history.truth.written.get(segment_id, Span(self.start))
+        """All records that were written to the segment, each with the id of its request."""
         self.written = self._span.end
 
     def copy(self, disk: Disk) -> CopyHistory:
         """Return what a disk has of the segment. Without a copy, it has an empty, open one."""
         copy = self._history.copies.get((self.id, disk))
         if copy is None:
-            return CopyHistory(OPEN, self.start, self.start, 0)
+            return CopyHistory(OPEN, end=self.start, confirmed=self.start, move=0)
         confirmed = self._history.confirmed.get((self.id, disk), self.start)
         return CopyHistory(STATUSES.index(copy.status), copy.span.end, confirmed, copy.move)
 
@@ -222,6 +231,7 @@ class _RunSegment(SegmentHistory):
     def splits_no_batch(self, end: int) -> bool:
         """Whether the records just below and at an offset belong to different requests."""
         requests, place = self._span.requests, end - self.start
+        # An offset at or beyond either end of the records lies inside no batch.
         return not 0 < place < len(requests) or requests[place - 1] != requests[place]
 
     def place_of(self, request: RequestId) -> tuple[bool, int]:

@@ -2,6 +2,14 @@
 
 Each function returns the harm in words, or None if its invariant holds. They need the order of
 faults, requests and moves, which a run has, and a state of a search has not.
+
+The operator's tool is the *health check*. It replies either with a healthy result (`is_healed`), or
+with *obstacles*, which are the things that healing still waits for. For example, after b1 has lost
+its disk, an obstacle says that t/r0/s0 still has that disk in its replica set.
+
+A segment *lists* the disks of its replica set. A *move* replaces one of them, and the segment's
+`moves` counts how often that has happened. `truth.forms_of` returns each version that a segment has
+had in the metadata. `Losses` records what the faults of the run have destroyed.
 """
 
 from collections.abc import Iterator
@@ -46,12 +54,13 @@ class Gone(NamedTuple):
 
 
 class Flaws(NamedTuple):
-    """What was wrong when an operator asked for the health. A yes is about these alone."""
+    """What was wrong when a health check was requested. A healthy result is about these alone."""
 
     gone: Gone
     copies: set[tuple[Disk, SegmentId]]
     """The listed copies that were damaged or short, and that no fault has hit since."""
     losses: int
+    """How many losses there had been by then."""
 
 
 class Checkup(NamedTuple):
@@ -63,7 +72,7 @@ class Checkup(NamedTuple):
 
 
 class Relisting(NamedTuple):
-    """A segment that is new or has changed, and what the yeses of health have ruled out."""
+    """A segment that is new or has changed, and what was gone before the healthy results so far."""
 
     segment: Segment
     gone: Gone
@@ -111,6 +120,7 @@ def an_answer_on_health_is_true(truth: Truth, checkup: Checkup) -> str | None:
 
 
 def _unhealed(truth: Truth, flaws: Flaws, losses: Losses) -> Iterator[str]:
+    """Yield a phrase for each of the `flaws` from before a health check that is still there."""
     for segment in truth.listed():
         if (listed := flaws.gone.listed_in(segment)) is not None:
             yield listed
@@ -119,11 +129,17 @@ def _unhealed(truth: Truth, flaws: Flaws, losses: Losses) -> Iterator[str]:
             if was_flawed and truth.needs_healing(disk, segment):
                 yield f"{disk.broker} has no complete copy of {segment_name(segment.id)}"
     for disk in sorted(flaws.gone.disks):
+        # A broker that still has its lost disk has died, and has not come back with an empty one.
         if truth.stores[disk.broker].disk == disk and disk.broker not in truth.retired:
             yield f"{disk.broker} is dead and not retired"
 
 
 def _is_invented(truth: Truth, losses: Losses, obstacle: Obstacle) -> bool:
+    """Whether an obstacle cites something that was never true. An outdated one passes.
+
+    Only three things are checked: that the segment ever had a replica on the named broker, that a
+    broker called retired is retired, and that a disk called lost is lost.
+    """
     if obstacle.segment_id is None:
         return False
     forms = truth.forms_of(obstacle.segment_id)
@@ -157,8 +173,10 @@ def no_needed_copy_is_removed(truth: Truth, removal: Removal) -> str | None:
     """
     disk, segment, losses = removal
     forms = truth.forms_of(segment.id)
+    # Time is measured in the segment's `moves`. This is the last value at which it listed the disk.
     last_listed = max((form.moves for form in forms if disk in form.replicas), default=-1)
-    # An order can be under way for any time, so no protocol can allow for these losses.
+    # The order to remove the copy can be in flight for any time, so no protocol can allow for the
+    # complete copies that faults have destroyed since then.
     destroyed = losses.whole_copies.get(segment.id, {})
     lost_since = {other for other, moves in destroyed.items() if moves > last_listed}
     holders = losses.holders(segment)
@@ -174,6 +192,7 @@ def the_brokers_change_only_as_an_operator_asked(truth: Truth, before: Membershi
     """[TGT-58] A broker joins or retires at most once, and only because of a request that was not
     refused. At least as many brokers remain as a segment has replicas.
     """
+    # Each version of the list of brokers is compared as the set of all joins and retirements in it.
     old, new = changes_in(before), changes_in(truth.memberships[-1])
     if not old <= new:
         return f"the cluster forgets {_changes_text(old - new)}"

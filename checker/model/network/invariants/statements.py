@@ -34,11 +34,16 @@ class Statement(NamedTuple):
 
 
 def statement_in(function: Callable[..., object]) -> Statement:
-    """Return the first paragraph of a function's docstring, which begins with rule ids."""
+    """Return the first rule id and the first paragraph of a function's docstring.
+
+    A docstring that cites no rule is returned whole, with an empty id.
+    """
     found = CITING.match(function.__doc__ or "")
     if found is None:
         return Statement("", function.__doc__ or "")
-    return Statement(found[1], " ".join(found[2].partition("\n\n")[0].split()))
+    rule_id, text = found.groups()
+    first_paragraph, _, _ = text.partition("\n\n")
+    return Statement(rule_id, " ".join(first_paragraph.split()))
 
 
 def invariant_named(name: str) -> Callable[..., str | None]:

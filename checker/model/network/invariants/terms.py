@@ -5,7 +5,10 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """The guarantees of one revision of the target. The defaults are the current ones."""
+    """The guarantees of one revision of the target. The defaults are the current ones.
+
+    The note on each flag says what holds instead in a revision where the flag is False.
+    """
 
     unpromised: frozenset[str] = frozenset()
     """The names of the invariants that are not judged."""
@@ -18,7 +21,7 @@ class Terms:
     has_grace_period: bool = True
     reports_health: bool = True
     survives_listing_lost_disks: bool = True
-    """Otherwise service is due only while each listed segment has a majority."""
+    """Otherwise liveness is required only while each segment has a majority of intact copies."""
     expires_by_policy_of_the_moment: bool = True
     """Otherwise a segment may expire by any policy that its topic has had, at today's age."""
     moves_by_policy_of_the_moment: bool = True

@@ -1,4 +1,19 @@
-"""What the judges know: every disk, all that was ever written and listed, and every request."""
+"""What the invariants read: every disk, all that was ever written and recorded, and every request.
+
+No node knows this much, so the class that holds it is called `Truth`. These terms are used:
+
+- A `Listing` is one version of a topic's metadata. A segment is *listed* while the latest version
+  has it, which is from its opening until it expires.
+- A range's `Log` has its listed segments. The log's `head` is the active segment, if there is one,
+  and its `edge` is the offset at which the sealed segments end.
+- The *sources* of a range are its ancestors, oldest first, and then the range itself. A consumer
+  reads them in that order, so its cursor is an index into the sources, and an offset.
+- A frontend divides a batch whose keys belong to several ranges into *parts*. The part of p1's
+  batch for range 2 has a request id with the client name `p1#2`.
+
+For example, t/r0 is sealed at offset 5 and split into t/r1 and t/r2. The sources of t/r1 are then
+t/r0 and t/r1, and the cursor (0, 3) points to offset 3 of t/r0.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -93,6 +108,7 @@ class Call:
     since: int
     """The version of the topic's metadata at that time, or of the brokers if it changes them."""
     promised: Map[RangeId, int]
+    """`Truth.promised` at that time."""
     result: Result | None = None
     until: int | None = None
     """The version of the topic's metadata when the frontend responded."""
@@ -112,11 +128,13 @@ class Truth:
     promised: Map[RangeId, int] = Map()
     """For each range, the end of what was acknowledged to a producer or served to a consumer."""
     joined: frozenset[VnodeId] = frozenset()
+    """The vnodes that have joined the ring."""
     latest_clock: int = 0
     """The highest time that a coordinator's clock has shown at a tick."""
     memberships: tuple[Membership, ...] = (Membership(),)
     """All versions of the list of brokers, oldest first, from whichever vnode had each first."""
     terms: Terms = CURRENT
+    """What the cluster's revision of the protocol guarantees."""
     suspected: frozenset[Broker] = frozenset()
     """The brokers that some node has had a reason to suspect so far."""
     partly_healed: Copies = frozenset()
@@ -213,7 +231,11 @@ class Truth:
         return domains_covered(brokers, policy.spread_by, attributes)
 
     def policy_of(self, topic: Topic) -> Policy:
-        """Return what the operator has asked for a topic. An undefined name sets no limits."""
+        """Return the policy that the operator has chosen for a topic.
+
+        If the topic is bound to a name that no policy has, it gets the default placement. Its data
+        is then kept for ever, except in a revision that applies the default retention too.
+        """
         default, listed = self.settings.default_policy, topic.metadata.topics.get(topic.name)
         if listed is None or listed.policy is None:
             return default
@@ -236,7 +258,11 @@ class Truth:
         return Call(request, operation, self.index_for(operation), self.promised)
 
     def index_for(self, operation: Operation) -> int:
-        """Return the index of the latest listing of an operation's topic, or of the brokers."""
+        """Return the index of the latest version of the state that an operation is about.
+
+        For a change of the brokers, that is an index into `memberships`. For any other operation it
+        is an index into the `history` of its topic, or 0 if it has no topic.
+        """
         if isinstance(operation, BrokerChange):
             return len(self.memberships) - 1
         name = name_of(operation)
@@ -248,7 +274,11 @@ class Truth:
         return () if name is None else self.history(name)[call.since :]
 
     def promised_after(self, call: Call) -> Map[RangeId, int]:
-        """Return `promised`, raised by what a call's result acknowledges, serves or accepts."""
+        """Return `promised`, raised by what a call's result acknowledges, serves or accepts.
+
+        A `Placement` acknowledges the offsets from its `first` to its `last`. A `Page` serves those
+        that its cursor passes. A consume or a commit that succeeds accepts the client's cursor.
+        """
         promised = self.promised
         placed = [each for each in results_in(call.result) if isinstance(each, Placement)]
         ends = [(each.range_id, each.last + 1) for each in placed]
@@ -262,14 +292,19 @@ class Truth:
         return promised
 
     def _accepted(self, operation: Consume | Commit) -> Iterator[tuple[RangeId, int]]:
-        """Yield where an accepted cursor is. After a seal below it, it would pass new records."""
+        """Yield the range and offset of a client's accepted cursor, if it is in an active segment.
+
+        Accepting the cursor guarantees that the segment will not be sealed below it. Otherwise the
+        next segment would put new records at offsets that the cursor has already passed.
+        """
         index, offset = as_cursor(operation.cursor)
+        # The slice is empty if the cursor names a source that does not exist.
         for source in self.sources(operation.range_id)[index : index + 1]:
             if self.terms.checks_cursors and self.log(source).edge < offset <= self.end_of(source):
                 yield source, offset
 
     def end_of(self, range_id: RangeId) -> int:
-        """Return where a range ends, with all that its head was given."""
+        """Return where a range ends, counting every record written to its active segment."""
         log = self.log(range_id)
         return log.edge if log.head is None else self.content(log.head).end
 
@@ -321,13 +356,14 @@ def next_listing(last: Listing, entry: Entry, cause: Message | None, now: int) -
     for range_id in sorted(last.topic.logs):
         before, after = last.topic.logs[range_id], entry.topic.logs.get(range_id, Log())
         if after is not before:
+            # A vnode keeps the same object for a log that it has not changed.
             kept = {segment.id for segment in after.segments}
             gone += [segment for segment in before.segments if segment.id not in kept]
     return Listing(entry.topic, entry.positions, (*last.expired, *gone), cause, now)
 
 
 def with_membership(known: tuple[Membership, ...], held: Membership) -> tuple[Membership, ...]:
-    """Return the states that the brokers have had, with that of a vnode if it is a new one."""
+    """Return the `known` versions of the list of brokers, plus a vnode's (`held`) if it is new."""
     return known if held in known else (*known, held)
 
 

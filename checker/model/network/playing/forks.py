@@ -31,6 +31,7 @@ class _Copier:
 
     def __init__(self) -> None:
         self._copies: dict[int, Any] = {}
+        """The copy of each object so far, by the `id` of the original."""
 
     def copy_of(self, value: Any) -> Any:  # noqa: ANN401 - any part of a run
         """Return a copy of a mutable value, and any other value itself."""
@@ -45,12 +46,14 @@ class _Copier:
         return self._copies[id(value)]
 
     def _tuple(self, value: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Return a tuple of the same class with copied items, or itself if no item is mutable."""
         # Most tuples are played steps. To look deeper than their own items would take too long.
         if not any(map(_is_mutable, map(type, value))):
             return value
         return tuple.__new__(type(value), map(self.copy_of, value))
 
-    def _fill(self, made: Any) -> None:  # noqa: ANN401 - as above
+    def _fill(self, made: Any) -> None:  # noqa: ANN401 - any part of a run
+        """Turn a shallow copy into a deep one. The members of a set are immutable, and stay."""
         if isinstance(made, dict):
             for key, item in made.items():
                 made[key] = self.copy_of(item)
@@ -68,4 +71,5 @@ def _is_mutable(kind: type) -> bool:
     if issubclass(kind, dict | list | set | Player):
         return True
     is_frozen = getattr(getattr(kind, "__dataclass_params__", None), "frozen", False)
+    # Of all other classes, only this package's bookkeeping changes. The roles' values never do.
     return kind.__module__.startswith(_PACKAGE) and not (is_frozen or issubclass(kind, tuple))

@@ -36,6 +36,7 @@ class Player:
         """The action that was begun last. If a role raises, it is not in `played`."""
         self.breaches: list[Breach] = []
         self._numbers: Counter[Address] = Counter()
+        """The highest number that each client has given a request."""
 
     def do(self, action: Action) -> Played:
         """Run an action that is possible. Raises BreachError if it violates an invariant."""

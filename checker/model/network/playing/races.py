@@ -4,6 +4,15 @@ Random runs that violate nothing prove little if they never reach the hard cases
 those cases, as coverage points. For example, a run has reached `late-record` if a `Replicate` with
 new records arrives at a follower that is already fenced. A race is no violation, because the
 protocol has to cope with each of them.
+
+These terms are used:
+
+- A segment *lists* the disks of its replica set. A *move* replaces one of them. The segment's
+  `moves` counts these, and a copy's `move` is the number of the move for which it was made.
+- A `Played` is one step that has happened, with the state of its node `before` the step.
+- A vnode's `ring` is the set of the vnodes that it knows to have joined. A new vnode gets its
+  topics in a `Handover`, and a vnode that does not own a topic replies `Moved`, with its ring.
+- A frontend divides a batch by range into *parts*. `batch_of` gives the batch's id for a part's id.
 """
 
 from collections.abc import Iterator, Mapping
@@ -89,6 +98,7 @@ class Races:
         self._lost: set[Disk] = set()
         """The disks that were in a segment's replica set when they were lost."""
         self._calls_at_last_loss = 0
+        """How many requests clients had made when a disk or a copy was last lost."""
 
     def is_health_confirmed(self) -> bool:
         """Whether a health check that was requested after the last loss has reported healthy."""
@@ -111,6 +121,7 @@ class Races:
             self.reached.update(_at_store(self.truth, before, message))
         elif isinstance(before, Vnode) and message is not None:
             self.reached.update(_at_vnode(before, message))
+            # The vnode turns a request away without changing its ring, so the sender's was old.
             if isinstance(message, Routed) and any(
                 isinstance(sent, Moved) and sent.request is not None and before.ring == sent.ring
                 for _, sent in played.sent
@@ -120,12 +131,12 @@ class Races:
     def _do_failovers_overlap(self) -> bool:
         """Whether two coordinators are fencing the same segment, which is still active."""
         nodes = [self.network.nodes[name] for name in self.network.layout.coordinators]
-        closed = [key for node in nodes if isinstance(node, Coordinator) for key in node.closings]
+        fencing = [key for node in nodes if isinstance(node, Coordinator) for key in node.closings]
         return any(
-            closed.count(key) > 1
-            and (head := self.truth.log(key.range_id).head) is not None
-            and head.id == key
-            for key in closed
+            fencing.count(segment_id) > 1
+            and (active := self.truth.log(segment_id.range_id).head) is not None
+            and active.id == segment_id
+            for segment_id in fencing
         )
 
     def _of_loss(self, played: Played) -> Iterator[str]:
@@ -140,6 +151,7 @@ class Races:
                 yield "loss-by-health"
             self._lost.add(played.before.disk)
         for segment in segments:
+            # `copy_on` returns None for a lost disk or a damaged copy.
             lost = sum(self.truth.copy_on(disk, segment) is None for disk in segment.replicas)
             if 2 * lost >= len(segment.replicas):
                 yield "too-many-lost"
@@ -183,6 +195,7 @@ def _of_batch(store: Store, append: Append) -> Iterator[str]:
     copy = store.copies.get(segment_id)
     if copy is None:
         if segment_id.seq < store.expired.get(segment_id.range_id, 0):
+            # The store has forgotten the copy, because the segment has expired.
             yield "late-batch"
     elif copy.status is Status.REMOVED:
         yield "late-batch"
@@ -198,7 +211,7 @@ def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - 
         case Handover():
             if vnode.ring:  # A vnode has a ring only once it has joined.
                 yield "repeated-handover"
-            elif vnode.early:
+            elif vnode.early:  # These requests have been waiting for the handover.
                 yield "early-request"
         case RecordSeal(_, segment_id, end) if topic := _topic(vnode, segment_id.range_id.topic):
             segment = topic.segment(segment_id)
@@ -214,7 +227,8 @@ def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - 
             yield "late-members"
         case Operate(request, command, version) if topic := _topic(vnode, topic_of(command)):
             decided = vnode.entries[topic.name].decided.get(request.client)
-            # A duplicate of a command that the vnode has already decided does not count.
+            # That is the number and the result of the client's latest decided command. A duplicate
+            # of a decided command does not count.
             if topic.version > version and (decided is None or decided[0] < request.number):
                 yield "late-command"
         case _:
@@ -222,5 +236,6 @@ def _at_vnode(vnode: Vnode, message: Message) -> Iterator[str]:  # noqa: C901 - 
 
 
 def _topic(vnode: Vnode, name: TopicName | None) -> Topic | None:
+    """Return a vnode's metadata of a topic, or None if it has none under that name."""
     entry = None if name is None else vnode.entries.get(name)
     return None if entry is None else entry.topic

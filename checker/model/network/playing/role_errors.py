@@ -42,24 +42,29 @@ def playing(player: Player, who: str) -> Iterator[None]:
     except BaseException as error:
         steps = [step_text(each) for each in player.played]
         current = player.current
+        # If a role has raised, its action is not among the played ones. If an invariant has, it is.
         if current is not None and (not player.played or player.played[-1].action is not current):
             steps.append(action_text(current))
         made: ModelError = model_error_from(who, error)
         # A wrong result fails only where it is used, which may be many steps later. An endless
         # loop, which is no Exception, is not run again.
         if isinstance(error, Exception) and (found := _first_wrong_result(player)) is not None:
-            made, steps = found[1], steps[: found[0]]
+            step_number, made = found
+            steps = steps[:step_number]
         made.run = FailedRun(who, tuple(steps))
         raise made from error
 
 
 def _first_wrong_result(player: Player) -> tuple[int, RuleError] | None:
-    """Play a run again, and return the first step in which a role returns what none may."""
+    """Play a run again, and find the first step in which a role returns a malformed result.
+
+    Return the number of that step, counted from 1, and the error that describes the result.
+    """
     network = Network(player.network.layout, checked(player.network.roles))
     actions = [each.action for each in player.played]
     if player.current is not None:
         actions.append(player.current)
-    with suppress(Exception):  # the error of the first time, which the caller reports
+    with suppress(Exception):  # The original error may come again, and the caller reports that one.
         for number, action in enumerate(actions, 1):
             try:
                 network.do(action)
@@ -81,9 +86,12 @@ def _checked(role: str, step: StepFunction) -> StepFunction:
         flaw = _flaw_in(result, node)
         if flaw is not None:
             cause = type(getattr(event, "message", event)).__name__
-            code = getattr(unwrap(step), "__code__", None)
-            path = None if code is None else path_in_model(code.co_filename) or code.co_filename
-            raise RuleError(f"on {cause}, the {role} {flaw}", path, code and code.co_firstlineno)
+            # Point to the step function's source, by a path within the project if it lies there.
+            path = line = None
+            if (code := getattr(unwrap(step), "__code__", None)) is not None:
+                path = path_in_model(code.co_filename) or code.co_filename
+                line = code.co_firstlineno
+            raise RuleError(f"on {cause}, the {role} {flaw}", path, line)
         return result
 
     return checked_step
@@ -95,7 +103,8 @@ def _flaw_in(result: object, node: Node) -> str | None:
         case (state, tuple() | list() as sends) if type(state) is type(node):
             for each in sends:
                 is_pair = isinstance(each, tuple) and len(each) == len(Send._fields)
-                if not (is_pair and isinstance(each[0], str) and isinstance(each[1], Message)):
+                to, message = each if is_pair else (None, None)
+                if not (isinstance(to, str) and isinstance(message, Message)):
                     return f"sends {_quoted(each)}: send a Send of an address and a message"
             return None
         case _:

@@ -6,6 +6,9 @@ cause. The order is random, so a design cannot pass by relying on one order.
 
 Some checks need another network. One broker can be slow, so that its copies fall behind. Or each
 message takes a fixed share of a round, so that a request which is passed over runs out of time.
+
+The `Player` carries out each action, and checks the safety invariants. `Conditions` knows which
+brokers are `live` or `dead`, and whether the faults so far still leave liveness required.
 """
 
 from collections import Counter
@@ -58,6 +61,7 @@ class PlannedLoss:
 
 
 def _segment_id_in(message: Message) -> SegmentId | None:
+    """Return the segment that a message is about. It has either the whole segment, or its id."""
     segment = getattr(message, "segment", None)
     return getattr(message, "segment_id", None) if segment is None else segment.id
 
@@ -91,7 +95,10 @@ class Rounds:
                 self.player.do(Fire(node, suspects.union(self.false_suspects.get(node, ()))))
 
     def deliver(self, count: int | None = None) -> None:
-        """Let some messages arrive in a random order, or all until none is left."""
+        """Let `count` messages arrive in a random order, or by default all until none is left.
+
+        Without a count, it is a violation of liveness if the messages never end.
+        """
         in_flight, dice = self.network.in_flight, self.dice
         for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
             if number % STORM == 0:
@@ -104,18 +111,21 @@ class Rounds:
             self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
 
     def _deliver_or_lose(self, message_id: MessageId) -> None:
+        """Deliver a message, unless its link is cut or the planned loss falls on it."""
         is_lost = (message_id.sender, message_id.to) in self.cut
         loss = self.planned_loss
         if loss and _segment_id_in(self.network.in_flight[message_id]) == loss.segment_id:
             if loss.after == 0:
-                is_lost, self.planned_loss = True, None
+                is_lost = True
+                self.planned_loss = None
             loss.after -= 1
         self.player.do(Drop(message_id) if is_lost else Deliver(message_id))
 
     def _calm_a_storm(self) -> None:
-        """Lose all but one of equal messages, so that they do not crowd out the one that ends them.
+        """Of each group of equal messages in flight, lose all but one.
 
-        If liveness is not required, the nodes may talk for ever, so all their messages are lost.
+        Messages that multiply would otherwise crowd out the message that ends their exchange. If
+        liveness is not required, the nodes may talk for ever, so all their messages are lost.
         """
         is_required = self.conditions.are_met()
         seen = set()
@@ -162,4 +172,4 @@ class Rounds:
         """Deliver all messages in the order in which they were sent, as equally fast links do."""
         for _ in range(HOPS):
             self.deliver_one_hop()
-        self.deliver()
+        self.deliver()  # What is left after so many hops arrives in a random order.

@@ -41,7 +41,11 @@ class Conditions:
         return len((self.live - down) & self.truth.in_service()) >= self.losses.majority
 
     def _are_brokers_enough(self, at_stake: set[Stake], down: frozenset[Broker]) -> bool:
-        """Whether segments can open, and each one that had lost its majority is gone or healed."""
+        """Whether segments can open, and each one that had lost its majority is gone or healed.
+
+        `at_stake` is what loses its majority only through the brokers that are `down`. An early
+        revision of the protocol needs a majority for every segment, whatever has taken it away.
+        """
         losses, truth = self.losses, self.truth
         forfeited = losses.forfeited | losses.segments_among(at_stake)
         return self.can_open_segments(down) and all(
@@ -51,6 +55,7 @@ class Conditions:
         )
 
     def _is_control_plane_up(self) -> bool:
+        """Whether a frontend, a coordinator and all vnodes run. The `tokens` name the vnodes."""
         layout, stopped = self.network.layout, self.network.stopped
         has_coordinator = any(name not in stopped for name in layout.coordinators)
         has_all_vnodes = stopped.isdisjoint(layout.settings.tokens)

@@ -87,15 +87,25 @@ def small_layout(
 ) -> Layout:
     """Return a cluster with two frontends, two coordinators and the topic t.
 
-    The newcomers are numbered after the brokers. Without a grace period, races are shorter.
+    `racks` has one letter for each broker's rack, and the topic's key space has `bits` bits. The
+    `newcomers` are further stores that have not joined, and are numbered after the brokers. Without
+    a `grace` period, a suspected broker's copies move at once, which makes races shorter.
     """
     names = [Broker(f"b{number + 1}") for number in range(brokers + newcomers)]
     attributes = Map[Broker, Attributes](
         (name, Map(rack=rack)) for name, rack in zip(names[:brokers], racks, strict=False)
     )
     disks = tuple(Disk(name, 0) for name in names)
-    told = Settings(disks[:brokers], attributes=attributes, tokens=TOKENS, grace=grace, **settings)
-    return Layout(told, ("f1", "f2"), ("c1", "c2"), (OldTopic(TOPIC, bits),), disks[brokers:])
+    all_settings = Settings(
+        disks[:brokers], attributes=attributes, tokens=TOKENS, grace=grace, **settings
+    )
+    return Layout(
+        all_settings,
+        frontends=("f1", "f2"),
+        coordinators=("c1", "c2"),
+        topics=(OldTopic(TOPIC, bits),),
+        newcomers=disks[brokers:],
+    )
 
 
 class Stage:
@@ -141,7 +151,8 @@ class Stage:
         request = self.begin(operation, at, **fates)
         layout = self.network.layout
         # A primary repeats lost records at its tick, and a vnode gives up a proposed segment.
-        timers = (*layout.brokers, *sorted(layout.settings.tokens))
+        vnodes = sorted(layout.settings.tokens)
+        timers = (*layout.brokers, *vnodes)
         running = [node for node in timers if node not in self.network.stopped]
         for _ in range(layout.settings.timeout):
             if self.result(request) is None:
@@ -189,7 +200,10 @@ class Stage:
     def coordinate(
         self, passes: int = 12, suspects: Iterable[Broker] = (), **fates: Unpack[Fates]
     ) -> None:
-        """Let c1 and the vnodes work, while the frontends keep their views."""
+        """Tick the coordinator c1 and the vnodes `passes` times, so that failover and healing run.
+
+        The frontends get no tick, and so keep their cached views of the metadata.
+        """
         for _ in range(passes):
             self.tick("c1", "v1", "v2", suspects=suspects, **fates)
 

@@ -7,6 +7,11 @@ and r2, it mostly consumes from r1 or r2, at a cursor that an earlier page has r
 then it names the retired r0 or a range that does not exist, as a client with old knowledge would.
 
 The generator never predicts a reply. The invariants check each reply, whatever was asked.
+
+The *sources* of a range are its ancestors, oldest first, and then the range itself. A cursor is the
+index of a source, and an offset in that source. `truth.promised` has, for each range, the end of
+what was acknowledged or served. A range is *retired* once it is split or merged, and a consumer
+then gets a `LastPage` at its end, which names the *successors* in which its keys go on.
 """
 
 from collections.abc import Mapping, Sequence
@@ -172,7 +177,7 @@ class Workload:
         self.contents = Contents()
 
     def draw(self, request: RequestId) -> Operation:
-        """Draw the operation of a request."""
+        """Draw the operation of a request: a retry, the cure for an unusable topic, or any kind."""
         dice = self.dice
         last = self.truth.calls.get(RequestId(request.client, request.number - 1))
         if last is not None and isinstance(last.result, Unavailable) and self._chance(RETRY):
@@ -180,8 +185,9 @@ class Workload:
         name = self.names[0] if self._chance(FIRST_TOPIC) else dice.choice(self.names)
         topic = self.truth.topic(name)
         if not topic.exists and self._chance(CREATE_MISSING_TOPIC):
-            return CreateTopic(name, dice.randint(1, 3))
-        if topic.range_for(None) is None and self._chance(DELETE_SEALED_TOPIC):
+            return CreateTopic(name, dice.randint(1, 3))  # the number of bits of its key space
+        takes_no_records = topic.range_for(None) is None  # No active range owns even this key.
+        if takes_no_records and self._chance(DELETE_SEALED_TOPIC):
             return DeleteTopic(name)
         return self.of_kind(dice.choices(self.kinds, self.weights)[0], request, name)
 
@@ -259,16 +265,17 @@ class Workload:
         disk = self.truth.stores[broker].disk
         if self._chance(JOIN_WITHOUT_RACK):
             return AddBroker(disk)
-        return AddBroker(disk, self.contents.attributes(self.dice, self.dice.choice("abcf")))
+        rack = self.dice.choice("abcf")
+        return AddBroker(disk, self.contents.attributes(self.dice, rack))
 
     def read_of_the_end(self, lag: int = 1) -> Consume:
         """Draw a consume that has to get the last `lag` acknowledged records of a range."""
         range_id = self._range(self.names[0])
-        return Consume(range_id, self._near_the_end(range_id, lag), 100)
+        return Consume(range_id, self._near_the_end(range_id, lag), max_records=100)
 
     def _near_the_end(self, range_id: RangeId, lag: int) -> Cursor:
         """Return the cursor that is `lag` records before the acknowledged end of a range."""
-        index = len(self.truth.sources(range_id)) - 1
+        index = len(self.truth.sources(range_id)) - 1  # A range that does not exist has no source.
         end = self.truth.promised.get(range_id, 0) - lag
         return Cursor(max(index, 0), Offset(max(end, 0)))
 
@@ -284,7 +291,7 @@ class Workload:
         return RangeId(name, Seq(self.dice.randint(0, len(topic.logs))))
 
     def _cursor(self, range_id: RangeId) -> ConsumeCursor:
-        """Draw the start, or a cursor that a page of this range has brought."""
+        """Draw a cursor near the end, the start, or a cursor that a page of this range has had."""
         cursors = [page.cursor for read, page in self._pages() if read == range_id]
         if self._chance(CURSOR_AT_THE_END):
             # A consumer that has followed the range, and lacks at most its last record.
@@ -329,7 +336,7 @@ class Workload:
         group, range_id = self.contents.group(self.dice), self._range(name)
         if self._chance(READ_PROGRESS):
             return GetCommitted(group, range_id)
-        lag = self.dice.choice((0, 0, 1, 2, 5, 1 << 64))
+        lag = self.dice.choice((0, 0, 1, 2, 5, 1 << 64))  # The largest lag gives the offset 0.
         return Commit(group, range_id, self._cursor_by_an_end(range_id, -lag))
 
     def _beyond_the_end(self, name: TopicName) -> Operation:
@@ -359,6 +366,7 @@ class Workload:
         topic, first = self.truth.topic(name), self._range(name)
         ranges = topic.metadata.ranges
         if first in ranges and self._chance(MERGE_IF_POSSIBLE):
+            # Only *buddies* can be merged: the two halves of one aligned block of keys.
             for second in sorted(ranges):
                 if topic.is_active(second) and are_buddies(ranges[first], ranges[second]):
                     return MergeRanges(first, second)

@@ -28,30 +28,32 @@ def costs_of(steps: Iterable[Played]) -> Costs:
     A message counts for the request that it names, or else for what caused the sender's step.
     """
     costs: Costs = Counter()
-    operations: dict[RequestId, str] = {}
-    causes: dict[MessageId, str] = {}
+    operations: dict[RequestId, str] = {}  # the name of each request's operation
+    causes: dict[MessageId, str] = {}  # what each message sent so far counts for
     for played in steps:
-        action, cause = played.action, TICK
+        action, step_cause = played.action, TICK
         if isinstance(action, Deliver):
-            cause = causes[action.id]
+            step_cause = causes[action.id]
         elif isinstance(action, Ask):
-            cause = operations[action.request] = type(action.operation).__name__
-            costs[cause, "count"] += 1
+            step_cause = operations[action.request] = type(action.operation).__name__
+            costs[step_cause, "count"] += 1
         elif isinstance(action, Fire):
             costs[TICK, "count"] += 1
         for message_id, message in played.sent:
-            own, request = cause, getattr(message, "request", None)
+            cause, request = step_cause, getattr(message, "request", None)
             if isinstance(request, RequestId):
-                own = operations.get(request) or operations.get(batch_of(request), cause)
-            causes[message_id] = own
-            costs[own, "messages"] += 1
+                # The id is either a client's own, or that of a part of the client's batch.
+                cause = operations.get(request) or operations.get(batch_of(request), step_cause)
+            causes[message_id] = cause
+            costs[cause, "messages"] += 1
             if records := records_in(message):
-                costs[own, "records"] += records
+                costs[cause, "records"] += records
     return costs
 
 
 def records_in(message: Message) -> int:
     """Return how many records a message carries."""
+    # The records are in the message itself, in its span, or in a client's operation or result.
     carrier: object = getattr(message, "span", message)
     if isinstance(message, Request):
         carrier = message.operation
@@ -62,5 +64,8 @@ def records_in(message: Message) -> int:
 
 
 def batch_of(part: RequestId) -> RequestId:
-    """Return the request of a client, given the id of one of its parts."""
+    """Return the request of a client, given the id of one of its parts.
+
+    A frontend divides a batch by range, and gives the part for range 2 the client name `p1#2`.
+    """
     return RequestId(part.client.partition(PART_MARK)[0], part.number)

@@ -54,7 +54,8 @@ def _values_of(kind: Any, default: object) -> Sequence[Any]:  # noqa: ANN401 - a
     if isinstance(kind, type) and issubclass(kind, Enum):
         return list(kind)
     if kind is int:
-        # A large default is a size or a time: 100 are two records, or ten rounds.
+        # A large default is a size or a time. A short run still reaches 100 of either, because 100
+        # bytes are two records, and 100 ms are ten rounds of ticks.
         is_large = isinstance(default, int) and default > 100  # noqa: PLR2004 - see above
         return (1, 2, 3, 50, 100) if is_large else (1, 2, 3)
     plain: dict[type, Sequence[Any]] = {bool: (False, True), NoneType: (None,)}

@@ -3,6 +3,9 @@
 A node is an immutable state, and its role is a pure function from that state and an event to a new
 state and some messages. A fault is therefore a function on states too. For example, `crashed` keeps
 only the fields that the role declares as `DURABLE`.
+
+A *revision* is a released version of the protocol. `module_in` and `class_in` return a role's
+module or class as it was in that revision.
 """
 
 from collections.abc import Callable
@@ -113,6 +116,8 @@ def first_nodes(layout: Layout) -> dict[Address, Node]:
     owner_of, apply = module_in(revision, ring).owner_of, module_in(revision, topics).apply
     vnodes = {name: first_state(settings, name) for name in sorted(settings.tokens)}
     for old in layout.topics:
+        # Create the topic at the vnode that owns its name. Its one range gets a log without any
+        # segment, which goes on from the old topic's offset and segment number.
         owner = vnodes[owner_of(settings, settings.first_ring, old.name)]
         topic, _ = apply(Topic(old.name), CreateTopic(old.name, old.bits))
         logs = Map((root, Log(old.next_offset, (), old.next_segment)) for root in topic.logs)
@@ -140,5 +145,6 @@ def with_blank_disk(node: Store, revision: int = LATEST) -> Store:
 def with_erased_copy(node: Store, segment_id: SegmentId) -> Store:
     """Return a store that has lost the records and the fence of a copy, and is not told yet."""
     copy = node.copies[segment_id]
+    # What is left is an empty, open copy. It only remembers the replica move that it was made for.
     erased = Copy(Span(copy.span.start), move=copy.move)
     return replace(node, copies=node.copies.set(segment_id, erased))

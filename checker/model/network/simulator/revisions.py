@@ -44,11 +44,12 @@ def class_in(revision: int, kind: type) -> Any:  # noqa: ANN401 - a class of the
     for name in (messages.__name__, kind.__module__):
         rules.module(name)
     declared = rules.own_class(kind)
+    # `own_class` returns the class that it was given if the frozen text has none of that name.
     return None if declared is kind else declared
 
 
 def has_class(revision: int, kind: object) -> bool:
-    """Whether a revision has a kind of message, operation or result."""
+    """Whether a revision has a kind of message, operation or result. A non-class always counts."""
     return not isinstance(kind, type) or class_in(revision, kind) is not None
 
 
@@ -56,6 +57,7 @@ def has_field(revision: int, kind: type, name: str) -> bool:
     """Whether a class has a field in a revision. Its roles leave other fields at their defaults."""
     declared = class_in(revision, kind)
     if declared is None or declared is kind:
+        # Either the class is today's, or the revision lacks all of it, which `has_class` reports.
         return True
     if is_dataclass(declared):
         return any(each.name == name for each in fields(declared))

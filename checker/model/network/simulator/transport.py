@@ -75,7 +75,9 @@ class Network:
         """In the order in which they were sent."""
         self.now = 0
         self.skews: dict[Address, int] = {}
+        """How many milliseconds each node's clock is ahead of the true time, `now`."""
         self._counts: dict[tuple[Address, Address, str], int] = {}
+        """How many messages were sent so far, by sender, receiver and kind."""
         self._last_disk_id = max(disk.id for disk in layout.disks)
 
     def install(self, broker: Broker) -> Disk:
@@ -104,10 +106,10 @@ class Network:
                 return action.id in self.in_flight
             case Fire(node) | Stop(node):
                 return node in self.nodes and node not in self.stopped
-            case Restart(node) | SetClock(node):
-                return node in self.nodes and (
-                    node not in self.dead or isinstance(action, SetClock)
-                )
+            case Restart(node):
+                return node in self.nodes and node not in self.dead
+            case SetClock(node):
+                return node in self.nodes
             case LoseDisk(broker):
                 return broker in self.layout.brokers and broker not in self.dead
             case DamageCopy(broker, segment_id):
@@ -120,7 +122,7 @@ class Network:
 
     def do(self, action: Action) -> Played:  # noqa: C901, PLR0911 - one case for each action
         """Carry out an action that is possible."""
-        if isinstance(action, Deliver):
+        if isinstance(action, Deliver):  # Most actions are deliveries, so they are tested first.
             return self._deliver(action)
         match action:
             case Fire(node, suspects):
@@ -156,9 +158,9 @@ class Network:
     def _deliver(self, action: Deliver) -> Played:
         """Hand a message to its receiver. A client or a stopped node takes no step on it."""
         sender, to, _, _ = action.id
-        if action.is_old:
+        if action.is_old:  # a duplicate of any earlier message, whether or not that is in flight
             message = self.sent[action.id]
-        elif action.is_repeated:
+        elif action.is_repeated:  # The message arrives, and a duplicate stays in flight.
             message = self.in_flight[action.id]
         else:
             message = self.in_flight.pop(action.id)
@@ -169,7 +171,9 @@ class Network:
     def _start(self, action: Action, node: Address, left: Node) -> Played:
         """Start a node from the state that a fault has `left`. A new disk gets a new id."""
         self.stopped.discard(node)
-        self._last_disk_id += isinstance(action, LoseDisk)
+        if isinstance(action, LoseDisk):
+            self._last_disk_id += 1
+        # Only a store with an empty disk uses the id in `Start`.
         return self._step(action, node, Start(self._last_disk_id), left)
 
     def _step(
@@ -190,7 +194,8 @@ class Network:
         for to, message in sends:
             link = (sender, to, type(message).__name__)
             counts[link] = number = counts.get(link, 0) + 1
-            # This is the hottest loop of a run, and the constructors take twice as long.
+            # This is the hottest loop of a run. `tuple.__new__` builds the same named tuples as
+            # their constructors do, in half the time.
             message_id = tuple.__new__(MessageId, (*link, number))
             self.in_flight[message_id] = message
             envelopes.append(tuple.__new__(Envelope, (message_id, message)))
