@@ -6,6 +6,15 @@ plays the rounds, and calls each function at its deadline.
 An invariant describes the result that users can expect, and never the steps that a role should have
 taken. For example, `healing_finishes` does not ask which move a coordinator would choose. It only
 asks whether a copy is still missing, or whether any move is left that would improve a segment.
+
+Each reads the `Truth`, which is the checker's record of the whole cluster. These terms are used:
+
+- A broker is *live* if it runs, and *in service* if it has joined and is not retired. A *spare* for
+  a segment is a broker that is both, and is not in the segment's replica set.
+- A *move* replaces one replica of a sealed segment. The segment's `moves` counts these, and a
+  copy's `move` is the number of the move for which it was made.
+- A *domain* is a failure domain, such as a rack. A *hard* policy demands `min_domains` of them.
+- A *head* is a range's active segment. A deleted topic has no ranges in its metadata.
 """
 
 from collections.abc import Iterator, Mapping
@@ -100,7 +109,7 @@ def _has_enough_domains(truth: Truth, answered: Answered, policy: Policy) -> boo
     live, down = answered.live & in_service, answered.down & in_service
     replicas, needed = truth.settings.replicas, policy.min_domains or 0
     if min(replicas, truth.domains(live, policy)) >= needed:
-        return True
+        return True  # The live brokers alone span enough domains.
     return any(
         len(live.intersection(brokers)) > replicas // 2 and truth.domains(brokers, policy) >= needed
         for brokers in combinations(sorted(live | down), replicas)
@@ -251,7 +260,8 @@ def no_record_outlives_its_retention(truth: Truth, backlog: Backlog) -> str | No
     for segment in _segments_of(truth, backlog):
         range_id = segment.id.range_id
         topic, segments = truth.topic(range_id.topic), truth.log(range_id).segments
-        if segment.seal is None or segment is not segments[0]:
+        is_oldest = segment is segments[0]
+        if segment.seal is None or not is_oldest:
             continue
         limits = truth.policy_of(topic).retention
         # A segment that producers have added since may be too new for a coordinator to know.
@@ -315,10 +325,12 @@ def no_segment_is_closed_without_a_cause(truth: Truth, segment: Segment) -> str 
         return None
     range_id = segment.id.range_id
     history = truth.history(range_id.topic)
+    # The attributes, such as `rack`, by which the topic's policies have ever spread its copies.
     spreads = {truth.policy_of(each.topic).spread_by for each in history}
     is_drained = any(disk.broker in truth.retired for disk in segment.replicas)
     has_new_places = bool(truth.memberships[-1].added) and spreads != {None}
-    # After any of these changes, the segment may have been misplaced.
+    # The segment may have been misplaced if the topic's spread has changed, if one of its brokers
+    # is retired, or if a new broker may offer a better spread.
     if len(spreads) > 1 or is_drained or has_new_places:
         return None
     if any(call.operation == Roll(range_id) for call in truth.calls.values()):

@@ -19,6 +19,11 @@ old work waiting for ever.
 
 The deadlines leave room for the choices that an implementation may make: one that asks the replicas
 one after the other is slower, and correct.
+
+Each `_demand...` method raises BreachError if its demand is not met, which ends the run. The
+`Truth` is the checker's record of the whole cluster, and its `terms` say what the cluster's
+revision of the protocol guarantees. A `Placement` is the reply to a successful produce, and a log's
+`head` is the range's active segment. `_round(())` plays a round in which no client sends a request.
 """
 
 from collections.abc import Callable, Iterable
@@ -192,7 +197,8 @@ class Service:
 
     def play(self) -> bool:
         """Play the phase, and return whether liveness was required. Raises BreachError."""
-        is_faultless = not self.player.played
+        is_faultless = not self.player.played  # Nothing at all has happened before this phase.
+        # A wrong clock is a fault too, so it ends here.
         for node, skew in sorted(self.network.skews.items()):
             if skew:
                 self.player.do(SetClock(node, 0))
@@ -212,12 +218,14 @@ class Service:
         return self.is_due
 
     def _demand_service(self, *, is_faultless: bool) -> None:
+        """Play what follows the rounds of recovery if liveness is required, with the options."""
         self._members, self._retired = self.truth.members(), self.truth.retired
         if self.plan.begins_idle:
             self._work_off_backlog(partial(self._round, ()))
         for _ in range(self.plan.busy_rounds):
             self._round(CLIENTS * 2 if is_faultless else CLIENTS)
         self._work_off_backlog(partial(self._round, self._writes()))
+        # The clients may have added a broker, which every vnode knows by now.
         self._members = self.truth.members()
         if self.truth.terms.reports_health:
             self._ask_for_health()
@@ -232,6 +240,7 @@ class Service:
             self._write_after_retirements()
 
     def _demand_causes_of_seals(self) -> None:
+        """Demand that each segment which was sealed in this run had a reason to be."""
         checks = [no_segment_is_closed_without_a_cause]
         for name in sorted(self.truth.listings):
             for segment in self.truth.segments_ever(name):
@@ -248,15 +257,19 @@ class Service:
         """Fire the timers. While the messages arrive, each of these clients makes a request."""
         player = self.player
         self.rounds.fire(self.network.nodes)
+        # Each client's latest request in this round, with the frontend that it went to.
         asked: dict[Address, tuple[RequestId, Address]] = {}
-        begun = self._waiting_rounds
+        # Waiting for one reply may play further rounds, through which all other requests wait too.
+        rounds_before = self._waiting_rounds
         for client in clients:
             self.rounds.deliver(self.dice.randrange(MOST_STEPS_BETWEEN_REQUESTS))
             if client in asked:
                 # A client has one request at a time, so its last one has to end first.
-                if self._result(asked[client][0]) is None:
+                request, frontend = asked[client]
+                if self._result(request) is None:
                     self.rounds.deliver()
-                self._demand_success(*asked[client], has_waited=self._waiting_rounds > begun)
+                has_waited = self._waiting_rounds > rounds_before
+                self._demand_success(request, frontend, has_waited=has_waited)
             request = player.next_request(client)
             if client == WRITER:
                 operation: Operation = self.workload.produce(request, self.plan.names[0])
@@ -266,7 +279,8 @@ class Service:
             asked[client] = player.ask(client, frontend, operation), frontend
         self.rounds.deliver()
         for request, frontend in asked.values():
-            self._demand_success(request, frontend, has_waited=self._waiting_rounds > begun)
+            has_waited = self._waiting_rounds > rounds_before
+            self._demand_success(request, frontend, has_waited=has_waited)
 
     def _waiting_round(self) -> None:
         """Play a round in which clients only wait for their replies."""
@@ -275,7 +289,8 @@ class Service:
 
     def _lone_round(self, frontend: Address, deliver: Callable[[], None]) -> None:
         """Play a round in which no coordinator helps a frontend, or gets in its way."""
-        self.rounds.fire([frontend, *sorted(self.live), *sorted(self.truth.joined)])
+        vnodes = sorted(self.truth.joined)
+        self.rounds.fire([frontend, *sorted(self.live), *vnodes])
         deliver()
 
     # Requests.
@@ -296,7 +311,7 @@ class Service:
         if call.result is None or has_waited:
             call = self._last_try(request, frontend, self._waiting_round)
             if is_unavailable(call.result) and not self._is_patient:
-                return call.result
+                return call.result  # With such short timeouts, a request that waits may fail.
         suspected = frozenset[Broker]().union(*self.rounds.false_suspects.values())
         self._demand([every_valid_request_succeeds], self._answered(call, suspected))
         return call.result
@@ -321,7 +336,10 @@ class Service:
         return self._demand_success(request, frontend)
 
     def _last_try(self, request: RequestId, frontend: Address, wait: Callable[[], None]) -> Call:
-        """Let a client wait for its answer and try again, and return the call that it ends with."""
+        """Let a client wait for its reply, and retry as often as it may have to.
+
+        `wait` plays one round. Return the last call, which has no result if no reply came in time.
+        """
         # A consume's timeout begins again whenever it passes a record, so each record adds a round.
         records = sum(len(span.records) for span in self.truth.written.values())
         for tries in count(1):
@@ -347,11 +365,12 @@ class Service:
     def _demand(
         self, invariants: Iterable[Callable[[Truth, Subject], str | None]], subject: Subject
     ) -> None:
-        """Check some invariants. Raises BreachError."""
+        """Check some invariants on a subject, and raise BreachError if one is violated."""
         breaches = list(breaches_of(invariants, self.truth, subject))
         if not breaches:
             return
-        # Before revision 3, an operator could retire the live brokers and leave the dead ones.
+        # Before revision 3, an operator could retire the live brokers and leave the dead ones. A
+        # violation is excused there if too few brokers are left to open a segment.
         is_excusable = not self.truth.terms.retires_only_spare_brokers
         if not is_excusable or self.conditions.can_open_segments(self.dead):
             self.player.fail(*breaches)
@@ -404,11 +423,12 @@ class Service:
     # A busy cluster.
 
     def _demand_service_under_load(self) -> None:
+        """Play those of the plan's options that keep the cluster busy."""
         plan = self.plan
         if not (plan.heals_under_load or plan.serves_a_crowd or plan.suspects_a_live_broker):
             return
         for _ in range(RECOVERY_ROUNDS if plan.cuts_off_a_primary else 0):
-            self._round(())  # the cut was a fault
+            self._round(())  # Cutting the primary off was a fault, from which to recover first.
         if plan.heals_under_load:
             self._heal_under_load()
         if plan.serves_a_crowd and self._is_patient:
@@ -419,7 +439,7 @@ class Service:
     def _batch(self, client: str = WRITER, length: int = 0) -> Produce:
         """Return a client's next batch. All these have one key, so that they meet in one range."""
         request = self.player.next_request(client)
-        return self.workload.one_record(request, self.plan.names[0], None, length)
+        return self.workload.one_record(request, self.plan.names[0], key=None, length=length)
 
     def _write(self, frontend: Address) -> Segment | None:
         """Produce a record, and return its range's last segment.
@@ -476,7 +496,8 @@ class Service:
             head = self.truth.log(range_id).head
             self._ask_past(slow, frontend, Roll(range_id))
             # A broker can miss records only as a follower. Without a head, nothing was written.
-            missed += head is None or slow in {disk.broker for disk in head.replicas[1:]}
+            if head is None or slow in {disk.broker for disk in head.replicas[1:]}:
+                missed += 1
             if missed == load:
                 break
         self.rounds.deliver_past(slow)
@@ -496,6 +517,7 @@ class Service:
         """
         dice, settings = self.dice, self.truth.settings
         frontends = dice.sample(self.frontends, dice.randint(1, len(self.frontends)))
+        # Each producer's frontend, and how many replies the producer has had.
         crowd = {f"{WRITER}{n + 1}": dice.choice(frontends) for n in range(dice.choice(CROWDS))}
         turns = dict.fromkeys(crowd, 0)
 
@@ -504,13 +526,15 @@ class Service:
             return self.player.ask(client, crowd[client], batch)
 
         # Producers can fall into a rhythm in which one of them is always a message late. Whether
-        # they do depends on when each begins, and on how the ticks fall between the messages.
+        # they do depends on when each begins, and on how the ticks fall between the messages. So
+        # time passes in hops, each the delay of one message, and a round has `HOPS` of them. Each
+        # producer starts at a random hop, and each node ticks at its own hop of every round.
         starts = {client: dice.randrange(HOPS) for client in dice.sample(sorted(crowd), len(crowd))}
         phases = {node: dice.randrange(HOPS) for node in self.network.nodes}
         waiting: list[RequestId] = []
         for hop in range(TURNS * (settings.timeout + 1) * HOPS):
             if hop % HOPS == 0:
-                self.rounds.fire(())
+                self.rounds.fire(())  # This only advances the clocks.
             self.rounds.fire_timers(node for node in phases if phases[node] == hop % HOPS)
             waiting += [send(client) for client, start in starts.items() if start == hop]
             self.rounds.deliver_one_hop()
@@ -522,7 +546,7 @@ class Service:
                 turns[request.client] += 1
                 if min(turns.values()) < TURNS:
                     waiting.append(send(request.client))
-            if not waiting and hop >= HOPS:
+            if not waiting and hop >= HOPS:  # After the first round, every producer has started.
                 break
         self.rounds.deliver()
         for request in waiting:
@@ -539,7 +563,8 @@ class Service:
         segment = self._write(frontend)
         if segment is None or not (brokers := self._expendable(segment)):
             return
-        # Placement misses a broker most if no other one is in its rack.
+        # Suspect the broker that placement can least do without: one that is alone in its rack, if
+        # there is one. The shuffle breaks ties.
         serving = self.live & truth.in_service()
         self.dice.shuffle(brokers)
         suspect = min(brokers, key=lambda broker: truth.domains(serving - {broker}, policy))
@@ -565,7 +590,7 @@ class Service:
 
     def _write_until_at_rest(self, frontend: Address) -> None:
         """Write once in each round, until nothing else has changed for some rounds."""
-        states = [self._segments()]
+        states = [self._segments()]  # all segments at the start, and then after each round
         for _ in range(self.truth.settings.grace + BACKLOG_ROUNDS):
             self._round(())
             self._write(frontend)
@@ -574,6 +599,7 @@ class Service:
                 period = QuietPeriod(before=states[-1 - QUIET_ROUNDS], old=frozenset(states[0]))
                 if the_cluster_comes_to_rest(self.truth, period) is None:
                     return
+        # The deadline has passed. It is longer than `QUIET_ROUNDS`, so `period` is set.
         self._demand([the_cluster_comes_to_rest], period)
 
     # Retirements.
@@ -601,6 +627,7 @@ class Service:
             return  # A request ends before its frontend gives a primary up.
         frontend = dice.choice(self.frontends)
         produce = self.workload.produce(player.next_request(WRITER), self.plan.names[0])
+        # This produce only serves to find an active segment. Its batch has one key, so one result.
         placed = results_in(self._ask_patiently(frontend, produce))[0]
         head = self.truth.log(placed.range_id).head if isinstance(placed, Placement) else None
         if head is None:
@@ -612,7 +639,7 @@ class Service:
         outward: set[Link] = {(primary, each) for each in others}
         inward = {(receiver, sender) for sender, receiver in outward}
         self.rounds.cut = dice.choice((outward, inward, outward | inward))
-        operations: list[Operation] = [produce, Consume(head.id.range_id, START, 1000)]
+        operations: list[Operation] = [produce, Consume(head.id.range_id, START, max_records=1000)]
         for operation in dice.sample(operations, 2):
             self._ask_patiently(frontend, operation, frozenset({primary}))
         self.rounds.cut = set()
@@ -620,7 +647,10 @@ class Service:
     def _ask_patiently(
         self, frontend: Address, operation: Operation, unreachable: frozenset[Broker] = frozenset()
     ) -> Result | None:
-        """Demand that a request succeeds which is alone in the cluster."""
+        """Demand that a request succeeds while no other client and no coordinator is active.
+
+        The cluster need not use the `unreachable` brokers for it. Return the request's last result.
+        """
         request = self.player.ask(WRITER, frontend, operation)
         self.rounds.deliver()
         call = self._last_try(
@@ -636,7 +666,7 @@ class Service:
         frontend = self.dice.choice(self.frontends)
         wait = partial(self._lone_round, frontend, self.rounds.deliver_within_capacity)
         for _ in range(2):
-            request = self.player.ask(READER, frontend, Consume(range_id, cursor, 1))
+            request = self.player.ask(READER, frontend, Consume(range_id, cursor, max_records=1))
             self.rounds.deliver_within_capacity()
             call = self._last_try(request, frontend, wait)
             self._demand([repeated_consumes_make_progress], Starved(call, LEAST_CAPACITY))
@@ -662,10 +692,11 @@ class Service:
             self._read(range_id)
 
     def _read(self, range_id: RangeId) -> None:
+        """Read a range from the start, page by page, until a reply has no records."""
         cursor: ConsumeCursor = START
         frontend = self.dice.choice(self.frontends)
         while True:
-            page = self._ask(frontend, Consume(range_id, cursor, 1000), READER)
+            page = self._ask(frontend, Consume(range_id, cursor, max_records=1000), READER)
             if not isinstance(page, Page) or not page.records:
                 return
             cursor = page.cursor
