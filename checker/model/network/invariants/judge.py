@@ -218,6 +218,7 @@ class Judge:
     def _follow_healing(self, before: Store, after: Store, segment: Segment) -> None:
         """Update `Truth.partly_healed` after a store's step has changed its copy of a segment."""
         if writes := [*writes_between(before, after, [segment.id])]:
+            # A damaged copy is partly healed from its first write until it has the sealed length.
             truth, lengths = self.truth, sealed_lengths([segment])
             truth.partly_healed = partly_healed_after(truth.partly_healed, writes, lengths)
 

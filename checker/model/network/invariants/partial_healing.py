@@ -38,6 +38,7 @@ def writes_between(
     """Yield what one step of a store has written to its copies of these segments."""
     for segment_id in segment_ids:
         old, new = before.copies.get(segment_id), after.copies.get(segment_id)
+        # An unchanged copy is the same object. Damaging or removing a copy is no write.
         if new is old or new is None or new.status in (Status.DAMAGED, Status.REMOVED):
             continue
         was_damaged = old is not None and old.status is Status.DAMAGED
@@ -54,13 +55,14 @@ def sealed_lengths(segments: Iterable[Segment]) -> Map[SegmentId, int]:
 def partly_healed_after(
     partly_healed: Copies, writes: Iterable[Write], lengths: Mapping[SegmentId, int]
 ) -> Copies:
-    """Return `Truth.partly_healed` after some writes. `lengths` comes from `sealed_lengths`.
+    """Return the partly healed copies after some writes. `lengths` comes from `sealed_lengths`.
 
+    A copy, named by its disk and its segment, enters the set with its first write after the damage.
     A copy of an active segment never counts as partly healed. Once it is no longer marked as
     damaged, it answers fences again, so it has to have every record that it once confirmed.
     """
     for disk, segment_id, records, was_damaged in writes:
-        if records >= lengths.get(segment_id, 0):
+        if records >= lengths.get(segment_id, 0):  # The copy is complete, or its segment is active.
             partly_healed -= {(disk, segment_id)}
         elif was_damaged:
             partly_healed |= {(disk, segment_id)}
@@ -73,6 +75,7 @@ class HealingProgress:
     def __init__(self, truth: Truth, segment_ids: Collection[SegmentId]) -> None:
         self._truth, self._segment_ids = truth, segment_ids
         self._longest: dict[tuple[Broker, SegmentId], int] = {}
+        """The most records that each broker's copy of each segment has had so far."""
         self.has_advanced()  # the records that the copies have now are no progress
 
     def has_advanced(self) -> bool:

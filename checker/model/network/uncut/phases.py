@@ -113,7 +113,7 @@ class TargetPhase(NamedTuple):
         if does_more_than_store:
             return True
         if partly_healed_after(self.partly_healed, note.writes, self.sealed) != self.partly_healed:
-            return True
+            return True  # The step begins or finishes the healing of a damaged copy.
         # The step only stores records. The history keeps the first record at each offset, so a
         # follower that stores what the primary already had changes nothing.
         return any(len(span.records) > self.written.get(key, 0) for key, span in note.stored)
