@@ -382,6 +382,8 @@ class Service:
         truth = self.truth
         backlog = Backlog(frozenset(self._segments()), self.live, self.network.now, truth.promised)
         grace = truth.settings.grace if truth.terms.has_grace_period else 0
+        # Both deadlines count rounds. The second applies to the work that may have to wait for a
+        # copy to be rebuilt, and moves whenever an incomplete copy grows.
         deadline = deadline_of_healing = grace + BACKLOG_ROUNDS
         progress = HealingProgress(truth, backlog.segments)
         other_work = [each for each in BACKLOG_INVARIANTS if each not in AWAITING_HEALING]
@@ -390,7 +392,8 @@ class Service:
                 return
             if played == deadline_of_healing:
                 break
-            # Progress of healing is no reason to put off a seal or an expiry.
+            # Progress of healing is no reason to put off a seal or an expiry. Such work keeps the
+            # first deadline, and leaves this list as soon as its invariant has held once.
             other_work = [it for it in other_work if any(breaches_of([it], truth, backlog))]
             if played == deadline:
                 self._demand(other_work, backlog)
