@@ -126,11 +126,20 @@ def build(
     /,
     **narrowed: object,
 ) -> Value:
-    """Return any value of a dataclass or a named tuple, but with some fields narrowed.
+    """Return a symbolic value of a dataclass or a named tuple.
 
-    A field that needs a choice, or is given as a function, is made when a step first reads it.
-    `renamed` gives fields other names than `name.field`, so that a state can share their unknowns.
+    Each field gets its value from the first of these that has one:
+
+    1. The case of the proof may fix it as empty, because it does not vary that aspect of the state.
+    2. The caller may give it in `narrowed`, as a value or as a function that makes the value.
+    3. Otherwise it is any value of its type, with unknowns that are named `name.field`.
+
+    Unknowns with one name are the same unknown. So if `renamed` gives a field another name, it
+    equals the value of that name elsewhere, as when a reply is about the segment under proof.
+
+    Making a field may fork the path, so that is put off until a step first reads the field.
     """
+    # Each of these is either a finished value, or a function that makes one.
     values = dict(narrowed)
     for field, hint in _free_fields(cast("type", kind), tuple(narrowed)):
         its_name = (renamed or {}).get(field, f"{name}.{field}")

@@ -41,10 +41,11 @@ from malachi_model.spec.replies import Refusal
 
 
 def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
-    """Yield a goal for each setup line (in `bounds.first`) that has not done what it says.
+    """Yield a goal for each setup line that has not done what it says.
 
-    `first` is the run of those lines. A line has failed if it calls a message late or lost that was
-    never sent, or if its request was refused and no goal of the scope expects that.
+    The setup lines, in `bounds.first`, build the initial state, and `first` is the run that has
+    played them. For example, "f1 produces e0, but the batch is lost" has failed if no batch was
+    sent, or if the produce was refused although no goal of the scope expects that.
     """
     reader = Reader(layout_of(bounds))
     lines = zip(bounds.first, _sent_after_each_line(first), strict=True)
@@ -55,9 +56,12 @@ def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
                 yield Goal(f"line {number} of `first` sends {pattern}", (CALLS,), _never)
         if isinstance(action, Ask) and not _verbs_in_goals(action.request, bounds):
             result = first.truth.calls[action.request].result
+            # After an indefinite refusal, such as a timeout, the request may have had its effect.
             is_refused = isinstance(result, Refusal) and result.is_definite
-            # A request without a reply may still get one in the search.
-            if is_refused or (result is None and bounds.must_succeed):
+            # Setup lines may leave a request waiting on purpose. If the scope says that requests
+            # must succeed, then the search has to find the success that is still missing.
+            is_still_owed = result is None and bounds.must_succeed
+            if is_refused or is_still_owed:
                 yield _success_of(action.request, line)
 
 

@@ -319,10 +319,14 @@ def _recorded_part(node: Node) -> object:
 
 
 def writes_in_step(before: Node, after: Node) -> tuple[Write, ...]:
-    """Return what a node's step has written to its copies. Only a store has any."""
+    """Return a `Write` for each copy that a store's step has resized, or has repaired.
+
+    The search needs these to follow a copy that is healed in several steps (see `partial_healing`).
+    The records alone do not show that a copy has lost its mark of damage.
+    """
     if not (isinstance(before, Store) and isinstance(after, Store)):
         return ()
-    return tuple(sorted(writes_between(before, after, after.copies)))
+    return tuple(sorted(writes_between(before, after, segment_ids=after.copies)))
 
 
 def _label(name: Address, happening: Happening, sends: Sends) -> str:
