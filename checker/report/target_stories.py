@@ -21,14 +21,7 @@ from malachi_model.checker.model.network.invariants.truth import (
 from malachi_model.checker.model.network.random.random_runs import Run
 from malachi_model.checker.model.network.random.simplifying import simplified
 from malachi_model.checker.model.network.scopes.scope_runs import run_of
-from malachi_model.checker.model.network.simulator.actions import (
-    Ask,
-    DamageCopy,
-    Drop,
-    LoseDisk,
-    Restart,
-    Stop,
-)
+from malachi_model.checker.model.network.simulator.actions import Ask, Drop, Fault
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -193,9 +186,7 @@ def _cause_sentences(
     run: Run, steps: Sequence[Told], cause: Cause | None, call: Call | None
 ) -> Iterator[str]:
     faults = [
-        f"{told.text} ({told.place})"
-        for told in steps
-        if isinstance(told.played.action, Stop | Restart | LoseDisk | DamageCopy)
+        f"{told.text} ({told.place})" for told in steps if isinstance(told.played.action, Fault)
     ]
     if faults:
         more = ", among other faults" if faults[MOST_FAULTS:] else ""

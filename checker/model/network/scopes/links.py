@@ -38,6 +38,7 @@ from malachi_model.checker.model.network.simulator.actions import (
     Action,
     Ask,
     DamageCopy,
+    Fault,
     Fire,
     LoseDisk,
     Restart,
@@ -62,7 +63,6 @@ from malachi_model.reference.target.vnode import Vnode
 
 Link = frozenset[tuple[Message, int]]
 """The messages in flight from one node to another. Equal ones are numbered from 0."""
-Fault = Restart | LoseDisk | DamageCopy | Stop
 
 
 class DeadStore(Store):

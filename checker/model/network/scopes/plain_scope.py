@@ -42,7 +42,6 @@ from malachi_model.checker.model.network.scopes.ghosts import (
 )
 from malachi_model.checker.model.network.scopes.goals import goal_of
 from malachi_model.checker.model.network.scopes.links import (
-    Fault,
     Link,
     Offer,
     Reactions,
@@ -67,6 +66,7 @@ from malachi_model.checker.model.network.scopes.scope_runs import model_of_run
 from malachi_model.checker.model.network.simulator.actions import (
     Ask,
     Elapse,
+    Fault,
     Fire,
     LoseDisk,
     Restart,

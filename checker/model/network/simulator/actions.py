@@ -111,4 +111,9 @@ class SetClock:
     skew_ms: int
 
 
-Action = Ask | Deliver | Drop | Fire | Stop | Restart | LoseDisk | DamageCopy | Elapse | SetClock
+Fault = Stop | Restart | LoseDisk | DamageCopy
+"""The faults of a node, which a scope can list and a counterexample's story mentions.
+
+A lost, late or repeated message is not among them, and neither is a wrong clock.
+"""
+Action = Ask | Deliver | Drop | Fire | Fault | Elapse | SetClock
