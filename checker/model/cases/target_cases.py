@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
 from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, text
 from malachi_model.checker.model.cases import case_types
@@ -233,14 +233,18 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             return unknown("broker", name, network.layout.brokers)
         case actions.DamageCopy(name, segment_id) if name not in network.stopped:
             return f"{name} has no copy of {segment_name(segment_id)}"
-        case _:
-            node = (
-                step.broker
-                if isinstance(step, actions.LoseDisk | actions.DamageCopy)
-                else step.node
-            )
+        case (
+            actions.Fire(node)
+            | actions.Stop(node)
+            | actions.Restart(node)
+            | actions.SetClock(node)
+            | actions.LoseDisk(node)
+            | actions.DamageCopy(node)
+        ):
             is_stopped = node in network.stopped
             return f"{node} is stopped" if is_stopped else unknown("node", node, network.nodes)
+        case _:
+            assert_never(step)
 
 
 def _why_not_served(player: Player, plan: Serve) -> str | None:

@@ -13,6 +13,7 @@ is an action that has happened, and a `Breach` is a violated invariant. `counted
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import MISSING, fields
 from textwrap import shorten
+from typing import assert_never
 
 from malachi_model.checker.model.network.invariants.harms import cursor_text, offsets_text
 from malachi_model.checker.model.network.invariants.truth import (
@@ -402,6 +403,8 @@ def action_text(action: acts.Action, message: m.Message | None = None) -> str:  
         case acts.SetClock(node, skew_ms):
             how = f"{abs(skew_ms):,} ms {'ahead' if skew_ms > 0 else 'behind'}"
             return f"{node} has a clock that is {how if skew_ms else 'right'}"
+        case _:
+            assert_never(action)
 
 
 def fate_text(action: acts.Deliver | acts.Drop) -> str:

@@ -380,9 +380,13 @@ class Drawer:
                 self._held_until.update((link, until) for link in cut)
             case "suspicion":
                 self._suspected[self._victims.broker()] = until
-            case _:
+            case "clock":
                 jump = dice.randint(-LARGEST_CLOCK_JUMP_MS, LARGEST_CLOCK_JUMP_MS)
                 self._do(SetClock(node, jump))
+            case _:
+                raise NotImplementedError(
+                    f"add a case for the fault {kind!r} to `Drawer._fault` in random/drawing.py"
+                )
 
     def _crash(self, nodes: list[Address]) -> None:
         """Stop these nodes, and draw when each of them restarts."""

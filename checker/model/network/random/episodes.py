@@ -542,9 +542,15 @@ class Episodes:
             case "clock":
                 unit = dice.choice((1, 1, DAY_MS))
                 return SetClock(node, unit * dice.randint(-LARGEST_CLOCK_JUMP, LARGEST_CLOCK_JUMP))
-            case _:
-                # Other episodes make partitions and suspicions, so those become a crash here.
+            case "crash" | "disk" | "damage" | "death" | "pause" | "partition" | "suspicion":
+                # Only a broker has a disk to lose, and other episodes hold messages back and
+                # suspect brokers. So all of these become a crash here.
                 return Restart(node) if dice.chance(INSTANT_RESTART) else Stop(node)
+            case kind:
+                raise NotImplementedError(
+                    f"add a case for the fault {kind!r} to `Episodes._draw_fault`"
+                    " in random/episodes.py"
+                )
 
     def replace_brokers(self, brokers: Iterable[Broker]) -> None:
         """Let the live brokers that are not yet members join the cluster, and retire `brokers`."""

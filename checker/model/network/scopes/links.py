@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from contextlib import suppress
 from dataclasses import fields
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, assert_never
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.invariants.partial_healing import Write, writes_between
@@ -306,6 +306,8 @@ def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  
         case DamageCopy(_, segment_id):
             assert isinstance(node, Store)
             return roles.step(with_erased_copy(node, segment_id), Damage(segment_id))
+        case _:
+            assert_never(offer.happening)
 
 
 def _recorded_part(node: Node) -> object:

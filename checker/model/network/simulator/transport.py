@@ -7,7 +7,7 @@ receiver sends in flight. A message stays there until an action delivers or drop
 and any order is possible.
 """
 
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
 from malachi_model.checker.model.network.simulator.actions import (
     Action,
@@ -119,6 +119,8 @@ class Network:
                 return action.frontend in self.layout.frontends
             case Elapse(ms):
                 return ms >= 0
+            case _:
+                assert_never(action)
 
     def do(self, action: Action) -> Played:  # noqa: C901, PLR0911 - one case for each action
         """Carry out an action that is possible."""
@@ -154,6 +156,8 @@ class Network:
             case SetClock(node, skew_ms):
                 self.skews[node] = skew_ms
                 return Played(action)
+            case _:
+                assert_never(action)
 
     def _deliver(self, action: Deliver) -> Played:
         """Hand a message to its receiver. A client or a stopped node takes no step on it."""
