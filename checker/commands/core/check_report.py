@@ -43,6 +43,9 @@ if TYPE_CHECKING:
     from malachi_model.checker.prove.symbolic_search import SymbolicResult
     from malachi_model.checker.report.expectations import DefectsAndFindings
 
+INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
+"""A search that stops early may have collected states that it has not checked."""
+
 
 def size_mismatch(scope: Scope, report: Report) -> str | None:
     """Describe how a search differs from the recorded size; None if equal or not comparable."""
@@ -544,7 +547,7 @@ def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
     )
     yield from (wrap_sentence(each, "  ") for each in change_messages(scope, report))
     if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: no violation so far, but the search is incomplete"
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
 
 
 def detail_lines(
@@ -606,7 +609,7 @@ def symbolic_lines(
     for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
         yield f"  {line}"
     if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: no violation so far, but the search is incomplete"
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
     yield from (f"  {line}" for line in bound_lines(report))
     if report.trace is not None:
         yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
