@@ -15,4 +15,16 @@ searches and the random runs call the same functions.
 
 `judge` calls the safety invariants during a run, and `statements` lists all invariants by name.
 `guarantees` says what each message may be relied on for, which is the basis of the proof.
+
+To add a safety invariant:
+
+1. Write the function in the module that fits, and add it to the tuple at the end of that module.
+   Begin its docstring with the rule's id, as in `[TGT-5]`, and one sentence that says what holds.
+2. Add a seeded defect that violates it to `checker.model.defects.target`. A test requires one for
+   each invariant, to show that the invariant can fail.
+3. If earlier revisions of the protocol did not guarantee it, add it to `unpromised` in `terms`.
+4. Run `make record`. It derives the table in `spec/target/guarantees.md` from the docstrings, so do
+   not edit that table by hand. It also records how often the invariant applies in each scope.
+
+A liveness invariant takes the same steps, but `playing.service` also has to call it.
 """

@@ -532,6 +532,7 @@ class Episodes:
     def _draw_fault(self, node: Address) -> Action | None:
         """Draw a fault for a node. Return None if it is a loss that the run does not allow now."""
         dice, is_broker = self.dice, node in self.brokers
+        # Any kind can be drawn, even one that is not in this run's `mix.faults`.
         match dice.choice((*FAVOURED_FAULTS, dice.choice(FAULTS))):
             case "disk" if is_broker:
                 return self.victims.lost_disk(Broker(node))

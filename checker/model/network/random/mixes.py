@@ -41,7 +41,11 @@ Option = TypeVar("Option")
 NAMES = (TopicName("t"), TopicName("u"))
 MOST_REPLICAS = 5
 FAULTS = ("crash", "disk", "damage", "death", "pause", "partition", "suspicion", "clock")
-"""The kinds of faults that a run may have, beside lost, late and repeated messages."""
+"""The kinds of faults that a run may have, beside lost, late and repeated messages.
+
+Adding or reordering a kind changes the random numbers that follow, so existing seeds then give
+other runs. Saved cases list their actions, and stay valid. `simulator` lists all steps to add one.
+"""
 
 # The rates and counts of this module. Each has its reason beside it, but the exact values are not
 # derived from anything. `bench/target_defects.py` shows what a change does to the bugs found. An
@@ -345,6 +349,10 @@ class Mix:
     names: tuple[TopicName, ...]
     kinds: tuple[str, ...]
     faults: tuple[str, ...]
+    """The kinds of faults that `drawing` injects.
+
+    Episodes draw from all `FAULTS` instead, and look here only for "suspicion".
+    """
     slow: frozenset[str]
     """The kinds of messages that are often late, and often repeated."""
     loss: float

@@ -63,7 +63,12 @@ Link = tuple[Address, Address]
 
 
 class Traffic:
-    """Plays actions, and draws what becomes of the messages that they send."""
+    """Plays actions, and draws what becomes of the messages that they send.
+
+    Each message in flight is in `held` or in `_moving`, and the network does not update those
+    lists. So whoever drops a message has to remove it from its list. An episode may also keep some
+    held messages across a fault, and then pass them to `release`, which expects them in flight.
+    """
 
     def __init__(self, dice: Dice, player: Player, slow: Collection[str]) -> None:
         self.dice = dice

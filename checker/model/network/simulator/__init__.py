@@ -2,4 +2,18 @@
 
 Begin with `actions`, which lists what can happen, and `transport`, which makes it happen. `nodes`
 says which role each node runs, and what a fault leaves of its state.
+
+To add a kind of fault:
+
+1. Define its class in `actions`, and add it to `Fault`, or only to `Action` if it is not the fault
+   of a node. mypy then names each `match` that needs a case, such as those in `transport`.
+2. If it destroys records, tell the invariants in `invariants.losses` and `invariants.judge`. If it
+   removes messages in flight, remove them from the lists of `random.traffic.Traffic` too.
+3. For random runs, add a name to `FAULTS` in `random.mixes`, and to each `Focus` that should have
+   it often. Give the name a case in `random.drawing` and in `random.episodes`. Existing seeds then
+   give other runs, so a test that relies on a seed may need a new one.
+4. Offer it where else it is wanted, since each of these places builds its own faults: scopes in
+   `scopes.scope_lines`, the explorer in `checker.tools.explorer.target_walk`, the Python library in
+   `checker.library.cluster`, and edit-guided runs in `checker.model.sampling.target_watcher`.
+5. Add it to the table of steps in `docs/reference/target-json.md`, and run `make record`.
 """

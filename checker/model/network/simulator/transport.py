@@ -72,7 +72,11 @@ class Network:
         self.sent: dict[MessageId, Message] = {}
         """Every message so far, if the network `remembers` them. Each can arrive once more."""
         self.in_flight: dict[MessageId, Message] = {}
-        """In the order in which they were sent."""
+        """In the order in which they were sent.
+
+        `random.traffic.Traffic` keeps its own lists of these messages. An action that removes
+        messages without naming them has to be handled there too, or a run ends in a KeyError.
+        """
         self.now = 0
         self.skews: dict[Address, int] = {}
         """How many milliseconds each node's clock is ahead of the true time, `now`."""

@@ -2,26 +2,40 @@
 
 The core of the search (`search.covering`) misses no state, provided that the roles and invariants
 are pure functions. To be fast enough, the first `Attempt` adds shortcuts. If one of them fails, the
-search starts again with more precision, as in abstraction refinement. There are three kinds.
+search starts again with more precision, as in abstraction refinement. There are four kinds.
 
 Over-approximations add runs that cannot happen, so they can raise a false alarm but hide nothing:
 
 - The *wide* search merges similar states, and the *loose* search merges more (`phases`).
+- If the scope allows only one fault, the loose search leaves restarts, deaths and damaged copies
+  out of the history, so that each node can have one (`phases.QUIET_FAULTS`). That hides nothing as
+  long as no invariant of the search reads the recorded faults.
 
 Some assumptions are checked at each use, by stand-ins that notice every read except `is` and
 `type()` (`excerpts`):
 
 - In a *slim* search, a segment's invariants read only its own copies and the latest metadata
-  (`judging`), and a frontend does not read its cached views after its last produce (`system`).
+  (`judging`). A frontend does not read its cached views after its last produce, so states that
+  differ only in those views are merged (`system`).
 - A coordinator's tick does not depend on fields of the reports that it does not read
   (`read_cache`).
 
-Two assumptions are only tested, so a bug can escape through them:
+Three assumptions are only tested, so a bug can escape through them:
 
 - In a slim search, histories that differ only in the order of events get the same verdicts. The
   test is complete in small scopes, and a sample in large ones (`ghost_classes`).
 - A *free* coordinator, which may tick and restart at any time, sends only what it sends in simple
   rounds. The test is always a sample, of random walks (`rounds`).
+- What a free coordinator sends about a segment depends only on what its messages say about that
+  segment. So views that agree on the segment are merged, and the first stands for all of them
+  (`rounds.CoordinatorSlice`). The same random walks test this, because they get complete messages.
+
+One shortcut is trusted, and the search neither checks nor tests it:
+
+- The hand-written `phases.TargetPhase.is_visible` says which steps can change the history, and
+  every method, even the exact one, leaves the others out of it. For example, it leaves out a
+  follower that stores records which the primary already had. A wrong False can hide a bug, so
+  review that function whenever the history variables record something new.
 
 Liveness, and the invariants that depend on the order of faults and requests, are not searched at
 all. They are checked on a sample of runs (`dead_ends`).
