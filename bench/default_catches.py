@@ -12,10 +12,11 @@ gives one of these outcomes, with the part that decided it:
     missed     neither default catches it
     undecided  the CPU time for this bug ran out
 
-The kinds are `seeded`, `interactions`, `reported`, `blind`, `blind-target` and `changes`. The first
-two replace a function in memory. The others edit a copy of the source, so they also get the
-edit-guided runs, as a user's edit would. If a bug names a default scope that shows it, that scope
-comes first. Only a broken invariant counts, and no changed number.
+The kinds `seeded` and `interactions` replace a function in memory. The others edit a copy of the
+source, so they also get the edit-guided runs, as a user's edit would. They are `reported`, `blind`,
+`blind-target` and `changes`, and three that were written to test the proof or the conformance
+tests: `lossy`, `role-changes` and `frontend`. If a bug names a default scope that shows it, that
+scope comes first. Only a broken invariant counts, and no changed number.
 """
 
 import argparse
@@ -60,10 +61,11 @@ from malachi_model.checker.versions.rule_edits import rule_edit
 from testbed.checkouts import ROOT, Checkout, reported_faults
 from testbed.defects import blind_defects
 from testbed.defects.interactions import HARMFUL
-from testbed.pinned_patches import patched
+from testbed.pinned_patches import LOSSY_EDITS, patched
 from testbed.releases import released
 
 RELEASE = "b518dc47"
+DATA = ROOT / "tests/data"
 RUNS_OF_THE_RELEASE = {"documented": 850, "repaired": 850, "target": 1_000}
 FIRST_SEEDS = 40
 """Most bugs show within so many runs, which cost less than the small scopes together."""
@@ -125,10 +127,26 @@ def blind_in_target() -> Iterator[Bug]:
 def harmful_changes() -> Iterator[Bug]:
     """Yield the harmful changes of a design."""
     for folder in CHANGES:
-        for patch in sorted((ROOT / "tests/data" / folder).glob("*.patch")):
+        for patch in sorted((DATA / folder).glob("*.patch")):
             if not patch.name.startswith(("correct-", "chunks-fixed")):
                 protocols = OLDER if patch.name.startswith("documented-") else (TARGET,)
                 yield Bug(f"{folder}/{patch.stem}", protocols, edit=partial(patched, patch=patch))
+
+
+def lossy_edits() -> Iterator[Bug]:
+    """Yield the edits of the target that lose records, with which the proof is tested."""
+    return _patches_of_the_target(LOSSY_EDITS.rglob("*.patch"))
+
+
+def role_changes() -> Iterator[Bug]:
+    """Yield the mistakes in one role, with which `conform run --role` is tested."""
+    return _patches_of_the_target((DATA / "role_changes").glob("harmful-*.patch"))
+
+
+def frontend_mistakes() -> Iterator[Bug]:
+    """Yield the mistakes in the documented frontend, with which `conform run` is tested."""
+    for each in tomllib.loads((DATA / "frontend_defects.toml").read_text("utf-8"))["defect"]:
+        yield Bug(each["name"], OLDER, edit=partial(_with_blind_defect, each))
 
 
 KINDS = {
@@ -138,7 +156,16 @@ KINDS = {
     "blind": blind,
     "blind-target": blind_in_target,
     "changes": harmful_changes,
+    "lossy": lossy_edits,
+    "role-changes": role_changes,
+    "frontend": frontend_mistakes,
 }
+
+
+def _patches_of_the_target(patches: Iterable[Path]) -> Iterator[Bug]:
+    for patch in sorted(patches):
+        name = patch.relative_to(DATA).with_suffix("").as_posix()
+        yield Bug(name, (TARGET,), edit=partial(patched, patch=patch))
 
 
 def _with_blind_defect(defect: dict[str, str], copy: Checkout) -> AbstractContextManager[None]:
