@@ -23,7 +23,6 @@ import click
 import psutil
 
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.model.calls.terms import to_json_line
 from malachi_model.checker.observe.logs.lines import events_from_files
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
@@ -34,6 +33,7 @@ from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import Shape
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.processes import map_in_workers
 from testbed.histories.cluster_logs import (
     anomalies_in,

@@ -17,7 +17,6 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.roles.default_runs import (
     SELECTED,
     case_names,
@@ -26,6 +25,7 @@ from malachi_model.checker.conform.roles.default_runs import (
     races_for,
     seeded_names,
 )
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from malachi_model.checker.tools.mutants.operators import last_line
 from testbed.mutants.role_mutants import ROLES, MutatedRole, Outcome, Recording, target_mutants

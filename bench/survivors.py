@@ -20,7 +20,7 @@ from pathlib import Path
 
 from bench.role_runs import update
 from bench.survivor_gaps import DocumentedGaps, Gaps, TargetGaps
-from malachi_model.checker.conform.parallel import infrequent_gc
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.tools.mutants.mutants import Mutant
 from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
 

@@ -4,7 +4,6 @@ Every scenario starts from an empty state, so its result does not depend on the 
 Results arrive as they finish, each with the index of its scenario.
 """
 
-import gc
 import multiprocessing
 import signal
 import traceback
@@ -19,27 +18,9 @@ from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
 from malachi_model.checker.support.errors import EndlessRuleError, RuleError
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
-
-ALLOCATIONS = 500_000
-"""The number of allocations between garbage collections of the youngest generation."""
-
-
-@contextmanager
-def infrequent_gc() -> Iterator[None]:
-    """Run the garbage collector rarely within the block, and freeze all existing objects.
-
-    They stay frozen afterwards: scanning them once at the end would take as long as many scenarios.
-    """
-    before = gc.get_threshold()
-    gc.freeze()
-    gc.set_threshold(ALLOCATIONS, 50, 100)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*before)
-
 
 if TYPE_CHECKING:
     from multiprocessing.context import SpawnProcess

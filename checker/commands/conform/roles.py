@@ -16,7 +16,6 @@ from junitparser import Skipped
 from malachi_model.checker.commands.conform import role_durability
 from malachi_model.checker.conform.channel import ChannelError, Line, format_transcript
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.pipes_and_sockets import (
     StartError,
     start_over_pipes,
@@ -58,6 +57,7 @@ from malachi_model.checker.model.network.simulator.actions import Elapse, Restar
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import (
     move_to_backup,

@@ -23,7 +23,6 @@ from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import AdapterSpec
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.conform.pipes_and_sockets import StartError
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.selection import load_known_failures
@@ -53,6 +52,7 @@ from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shap
 from malachi_model.checker.observe.simulation.seeded_run import client_history_lines
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name, worst
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import Show, complain, say
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.wording import counted, printable

@@ -7,11 +7,11 @@ import click
 
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.formats import judge_files
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.wording import printable
 
 

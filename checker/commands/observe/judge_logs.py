@@ -9,7 +9,6 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
-from malachi_model.checker.conform.parallel import infrequent_gc
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.formats import judge_native
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
@@ -20,6 +19,7 @@ from malachi_model.checker.observe.logs.log_report import KEPT, LogReport, LogVi
 from malachi_model.checker.observe.logs.mapping import read_mapping
 from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit, worst
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import cut_middle, printable
 

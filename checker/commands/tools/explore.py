@@ -23,6 +23,7 @@ from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
 from malachi_model.checker.tools.explorer import links, subjects
@@ -189,7 +190,6 @@ def is_event_log(path: Path) -> bool:
 def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the judge would slow the start of everything else.
-    from malachi_model.checker.conform.parallel import infrequent_gc  # noqa: PLC0415 - slow to import
     from malachi_model.checker.observe.logs.lines import events_from_files  # noqa: PLC0415 - slow to import
     from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415 - slow to import
     from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of  # noqa: PLC0415 - slow to import
