@@ -13,6 +13,7 @@ from malachi_model.checker.report.expectations import expectation_of, search_rec
 from malachi_model.checker.report.explanations import Explanation
 from malachi_model.checker.report.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.tools.explorer.bundle import write_explorer
 from malachi_model.checker.tools.site.folder import replace_site
@@ -28,6 +29,7 @@ def require_site_extra() -> None:
         raise CommandError("site needs Sphinx, MyST and Furo: pip install 'malachi-model[site]'")
 
 
+@infrequent_gc()
 def build(
     folder: Path,
     chosen: Sequence[Explanation] | None = None,

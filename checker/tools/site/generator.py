@@ -54,9 +54,21 @@ EARLY = 100
 """The priority of a handler that runs before those of Sphinx and Furo."""
 
 
+_stem = cache(SearchEnglish({}).stem)
+
+
+class CachedEnglish(SearchEnglish):
+    """Stems each word once. Sphinx would do it again for every page."""
+
+    def stem(self, word: str) -> str:
+        """Return the form under which the search knows a word."""
+        return _stem(word)
+
+
 def setup(app: Sphinx) -> None:
-    """Register clauses as a kind of search result. Sphinx calls this when it loads the module."""
+    """Register clauses and the stemmer for the search. Sphinx calls this on loading the module."""
     app.add_crossref_type("clause", "clause", objname="clause")
+    app.add_search_language(CachedEnglish)
 
 
 def build_html(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]:
@@ -83,8 +95,10 @@ class Handlers:
 
     def __init__(self, book: Book, links: Links, show: Callable[[str], None]) -> None:
         self.book, self.links, self.show = book, links, show
-        self.ranking = Ranking(cache(SearchEnglish({}).stem))
+        self.ranking = Ranking(_stem)
         self.sidebars: dict[str, str] = {}
+        self.titles: dict[str, nodes.bullet_list] = {}
+        """For each page, its table of contents without the sections below its title."""
         self.languages = {alias for _, aliases, _, _ in get_all_lexers() for alias in aliases}
 
     def complete_page(self, app: Sphinx, document: nodes.document) -> None:
@@ -113,18 +127,28 @@ class Handlers:
             app.add_js_file("ranking.js", loading_method="defer")
 
     def share_sidebar(
-        self, _app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
+        self, app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
     ) -> None:
         """Save time by rendering the sidebar once per folder for pages that it does not list."""
-        render, folder = context["toctree"], name.rpartition("/")[0]
+        render_all, folder = context["toctree"], name.rpartition("/")[0]
+
+        def render(**options: object) -> str:
+            # The sidebar shows only titles, but Sphinx would first copy every heading of the site.
+            tables = app.env.tocs
+            self.titles = self.titles or {page: _titles_in(tables[page]) for page in tables}
+            app.env.tocs = self.titles
+            try:
+                return str(render_all(**options))
+            finally:
+                app.env.tocs = tables
 
         def cached_sidebar(**options: object) -> str:
             if folder not in self.sidebars:
                 self.sidebars[folder] = render(**options)
             return self.sidebars[folder]
 
-        if not any(name in titles for titles in self.book.sidebar.values()):
-            context["toctree"] = cached_sidebar
+        is_listed = any(name in titles for titles in self.book.sidebar.values())
+        context["toctree"] = render if is_listed else cached_sidebar
 
     def source_pages(self, _: Sphinx) -> Iterator[tuple[str, dict[str, Any], str]]:
         """Yield a page for each source file that some page links to."""
@@ -153,6 +177,15 @@ class Handlers:
                 glob=False,
                 hidden=True,
             )
+
+
+def _titles_in(contents: nodes.bullet_list) -> nodes.bullet_list:
+    """Return a copy of a page's table of contents that has only its top level."""
+    titles = contents.deepcopy()
+    for entry in titles.children:
+        if isinstance(entry, nodes.list_item):
+            del entry[1:]
+    return titles
 
 
 def _mark_long_text(document: nodes.document) -> None:
