@@ -76,6 +76,10 @@ class _Explorer(Explorer):
         gives up. Any other exception becomes part of the outcome.
         """
         self.taken.clear()
+        if hasattr(self, "scene"):
+            # The last scene and its lazy values refer to each other. Emptying it frees them at
+            # once, and spares the garbage collector about a sixth of the proof's time.
+            vars(self.scene).clear()
         self.scene = Scene(self, bounds, roles)
         if self.guide is not None:  # a sampler chooses the paths, so use the wider bounds
             self.scene.case = WIDE
