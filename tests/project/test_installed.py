@@ -33,13 +33,14 @@ REFUSED = {
 """The commands that lack something here, each with the words that name it."""
 SERVER = "conform demo-server"
 CASES = [
-    pytest.param(extra, name, marks=[] if extra == PLAIN else [pytest.mark.long])
+    pytest.param(extra, name, marks=[] if extra == PLAIN and name != "prove" else pytest.mark.long)
     for extra in (PLAIN, *EXTRAS)
     for name in names_in(cli)
     if name != SERVER
     if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
 ]
-"""An extra only adds packages, so CI's default parts run the commands without one."""
+"""An extra only adds packages, so CI's default parts run the commands without one. For `prove`,
+they run a shorter test below, and `.ci/lowest` runs the proof of Malachi's protocol."""
 
 OF_EXTRAS = {
     "site": r"tools\.site\.\w+",
@@ -98,6 +99,13 @@ def test_a_command_works_or_names_what_it_lacks(extra, name, there, tmp_path):
         assert done.returncode == Exit.OK, done
 
     assert expected in done.stdout
+
+
+def test_the_solver_proves_an_obligation_without_an_extra(there):
+    done = there(PLAIN, "malachi-model", "prove", "--protocol", "target", "Fence", "--jobs", "1")
+
+    assert done.returncode == Exit.UNDETERMINED, done  # the theorem needs the other obligations too
+    assert "1 of 1 chosen obligation holds" in done.stdout
 
 
 @pytest.mark.long_except(PLAIN)

@@ -39,6 +39,7 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     """The dependencies are this environment's, so the test needs no network."""
     script = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1].replace("URL", ROOT.as_uri())
     offline = {"PIP_NO_DEPS": "1", "PIP_NO_BUILD_ISOLATION": "0", "PIP_IGNORE_INSTALLED": "1"}
+    offline["PIP_COMPILE"] = "0"  # Python compiles the few modules that the command imports
     found = "python -c 'import malachi_model.spec as each; print(each.__file__)'"
 
     done = subprocess.run(

@@ -73,13 +73,15 @@ _made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
 
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
     """Return every distinct mutant of every module in a folder."""
-    found: list[Mutant] = []
-    for page in modules_in(folder):
-        key = page.path, page.source
-        if key not in _made:
-            _made[key] = tuple(_module_mutants(page))
-        found += _made[key]
-    return tuple(found)
+    return tuple(mutant for page in modules_in(folder) for mutant in mutants_in(page))
+
+
+def mutants_in(page: Module) -> tuple[Mutant, ...]:
+    """Return every distinct mutant of one module."""
+    key = page.path, page.source
+    if key not in _made:
+        _made[key] = tuple(_module_mutants(page))
+    return _made[key]
 
 
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:

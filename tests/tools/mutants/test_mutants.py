@@ -15,6 +15,7 @@ from malachi_model.checker.tools.mutants.mutants import (
     Mutant,
     NoTypesError,
     Survivor,
+    mutants_in,
     mutants_of,
     outdated_survivors,
     sample_mutants,
@@ -35,7 +36,7 @@ from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.reference import rolling
 from tests.support.schemas import validator
 
-ALL = mutants_of(ROOT / "reference")
+REFERENCE = ROOT / "reference"
 
 CHANGES = {
     "comparison_changed": ("a < b", {"a <= b", "a >= b"}),
@@ -78,8 +79,10 @@ def changed(folder: Path, source: str, operator: str) -> set[str]:
 
 
 def mutant_named(name: str) -> Mutant:
-    """A mutant of the reference."""
-    (found,) = (mutant for mutant in ALL if mutant.name == name)
+    """A mutant of a module at the top of the reference."""
+    stem = name.partition(":")[0]
+    module = Module(stem, REFERENCE / f"{stem}.py")
+    (found,) = (mutant for mutant in mutants_in(module) if mutant.name == name)
     return found
 
 
@@ -148,19 +151,22 @@ def test_no_annotation_decorator_or_docstring_changes(tmp_path: Path) -> None:
 
 
 def test_names_are_unique_and_each_is_another_program() -> None:
-    names = {mutant.name for mutant in ALL}
-    sources = {(mutant.page.name, mutant.source) for mutant in ALL}
+    every = mutants_of(REFERENCE)
 
-    assert len(names) == len(sources) == len(ALL)
+    names = {mutant.name for mutant in every}
+    sources = {(mutant.page.name, mutant.source) for mutant in every}
+
+    assert len(names) == len(sources) == len(every)
 
 
 def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
-    some = sample_mutants(ALL, 300, seed=0)
+    every = mutants_of(REFERENCE)
+    some = sample_mutants(every, 300, seed=0)
 
-    without = sample_mutants([mutant for mutant in ALL if mutant != some[0]], 299, seed=0)
+    without = sample_mutants([mutant for mutant in every if mutant != some[0]], 299, seed=0)
 
     assert without == some[1:]
-    assert sample_mutants(ALL, 300, seed=1) != some
+    assert sample_mutants(every, 300, seed=1) != some
 
 
 def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
@@ -208,7 +214,7 @@ def test_a_constant_that_breaks_its_module_does_not_import(tmp_path: Path) -> No
 
 
 def test_each_listed_survivor_is_a_mutant_of_the_reference_with_a_reason() -> None:
-    assert outdated_survivors(survivors(), ALL) == []
+    assert outdated_survivors(survivors(), mutants_of(REFERENCE)) == []
     assert [each.name for each in survivors() if len(each.reason) < 20] == []
 
 

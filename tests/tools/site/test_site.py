@@ -35,6 +35,9 @@ from malachi_model.spec.clauses import clauses
 from testbed.releases import DATA
 from tests.support.installs import environment, once, run_there
 
+COLOURS = re.compile(r'<span class="[\w -]*">|</span>')
+"""The tags that highlight code. They have no anchor or link, and are most of the site's tags."""
+
 
 def slow(test):
     """Mark a test as slow. The first one builds the sites, so it must not come late in a run."""
@@ -48,7 +51,7 @@ class Html(HTMLParser):
         super().__init__()
         self.ids, self.links, self.loaded, self._texts = [], [], [], []
         self.tags = defaultdict(list)
-        self.feed(path.read_text("utf-8"))
+        self.feed(COLOURS.sub("", path.read_text("utf-8")))
         self.words = "".join(self._texts)
 
     def handle_starttag(self, tag, attrs):
@@ -434,9 +437,14 @@ def results(page, query, site=""):
 
 
 @slow
-def test_the_search_finds_the_page_about_a_word_first(page):
+def test_the_search_finds_the_page_about_a_word_first(page, whole):
+    assert results(page, "junit")[0] == "docs/reference/ci.html"
+    assert "junit" in page.locator("ul.search .context").first.inner_text().lower()
+    # To show those excerpts, the browser loads each result, and a common word has hundreds.
+    options = (whole / "_static" / "documentation_options.js").read_text("utf-8")
+    options += "\nDOCUMENTATION_OPTIONS.SHOW_SEARCH_SUMMARY = false;"
+    page.route("**/documentation_options.js*", lambda route: route.fulfill(body=options))
     wanted = {
-        "junit": "docs/reference/ci.html",
         "fence": "rolling.html",
         "Fences": "rolling.html",
         "refresh journal": "refreshing.html",
