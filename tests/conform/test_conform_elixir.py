@@ -148,7 +148,8 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
 
 
 @pytest.mark.parametrize(
-    ("commit", "more"), [("[5]", "[]"), ("[4]", "[:record]"), ("[4, 5]", "[]")]
+    ("commit", "more"),
+    [pytest.param("[5]", "[]", marks=pytest.mark.long), ("[4]", "[:record]"), ("[4, 5]", "[]")],
 )
 def test_each_signature_is_found_on_its_own(commit, more, modules, tmp_path, capsys):
     signatures = changed("signatures.ex", "do: [4]", f"do: {commit}")
@@ -199,6 +200,7 @@ def refusal(code, capsys):
     return complaints
 
 
+@pytest.mark.long_except("a later arity", "another callback", "another reply", "another command")
 @pytest.mark.parametrize("misfit", MISFITS)
 def test_a_checkout_that_cannot_be_driven_gets_one_line(misfit, modules, tmp_path, capsys):
     edit, why = MISFITS[misfit]

@@ -1,8 +1,10 @@
 """Plays the test of a role against step functions in this process."""
 
+import json
 from dataclasses import replace
 from functools import partial
 
+from malachi_model.checker.conform.roles import default_runs
 from malachi_model.checker.conform.roles.default_runs import default_names, plays_named
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
 from malachi_model.checker.conform.roles.programs import Programs
@@ -27,6 +29,16 @@ def first_failure(programs, names=None):
     """Return the failure of the first of these runs, or of the default ones, or None."""
     plays = plays_named(programs.roles, names or default_names(programs.roles))
     return next(filter(None, (each(programs).failure for each in plays.values())), None)
+
+
+def try_fewer_seeds(monkeypatch, folder, every):
+    """Leave each role all its scripted runs, and every nth of its random runs."""
+    selected = json.loads(default_runs.SELECTED.read_text("utf-8"))
+    for role, names in selected.items():
+        seeded = [name for name in names if default_runs.SEEDED.fullmatch(name)]
+        selected[role] = [name for name in names if name not in seeded] + seeded[::every]
+    (folder / "selected_runs.json").write_text(json.dumps(selected), "utf-8")
+    monkeypatch.setattr(default_runs, "SELECTED", folder / "selected_runs.json")
 
 
 def try_few_faults(monkeypatch):

@@ -34,6 +34,7 @@ from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
 from testbed.releases import DATA
 from tests.support.installs import environment, once, run_there
+from tests.support.sampling import sample_and_sweep
 
 COLOURS = re.compile(r'<span class="[\w -]*">|</span>')
 """The tags that highlight code. They have no anchor or link, and are most of the site's tags."""
@@ -493,13 +494,14 @@ def test_a_clause_leads_to_its_code_its_invariant_and_its_counterexample(page):
 
 
 @slow
-def test_no_page_of_the_sidebar_is_wider_than_a_phone(page):
+@sample_and_sweep("every", 5, 1)
+def test_no_page_of_the_sidebar_is_wider_than_a_phone(page, every):
     page.set_viewport_size({"width": 390, "height": 800})
     page.goto("index.html")
     listed = [each.get_attribute("href") for each in page.locator(".sidebar-tree a").all()]
     too_wide = []
 
-    for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed]:
+    for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed[::every]]:
         page.goto(address)
         too_wide += [address] * page.evaluate(
             "[document.documentElement, ...document.querySelectorAll('article, .table-wrapper')]"
