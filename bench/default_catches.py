@@ -70,7 +70,7 @@ RUNS_OF_THE_RELEASE = {"documented": 850, "repaired": 850, "target": 1_000}
 FIRST_SEEDS = 40
 """Most bugs show within so many runs, which cost less than the small scopes together."""
 SMALL_STATES = 1_000
-CHANGES = ("blind_changes", "earlier_changes", "design_changes")
+CHANGES = ("blind_changes", "earlier_changes", "design_changes", "published_changes")
 OLDER = (DOCUMENTED, REPAIRED)
 
 Part = tuple[str, Callable[[], bool]]
@@ -128,7 +128,7 @@ def harmful_changes() -> Iterator[Bug]:
     """Yield the harmful changes of a design."""
     for folder in CHANGES:
         for patch in sorted((DATA / folder).glob("*.patch")):
-            if not patch.name.startswith(("correct-", "chunks-fixed")):
+            if not patch.name.startswith("correct-"):
                 protocols = OLDER if patch.name.startswith("documented-") else (TARGET,)
                 yield Bug(f"{folder}/{patch.stem}", protocols, edit=partial(patched, patch=patch))
 

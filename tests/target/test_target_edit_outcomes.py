@@ -200,7 +200,7 @@ def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
 @pytest.mark.long  # the guide on design changes has a broken edit in each run of CI
 @pytest.mark.parametrize(
     "name",
-    [*sorted(it.stem for it in DESIGN_CHANGES.glob("harmful-*")), "chunks-naive", "hard-to-read"],
+    [*sorted(it.stem for it in DESIGN_CHANGES.glob("harmful-*")), "hard-to-read"],
 )
 def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
     with patched(copy, DESIGN_CHANGES / f"{name}.patch"):
