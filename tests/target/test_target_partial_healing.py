@@ -12,12 +12,12 @@ from malachi_model.checker.model.network.playing.service import (
 from malachi_model.checker.model.network.playing.stage import TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.network.scopes.bounds import Bounds
 from malachi_model.checker.model.network.scopes.scope_model import build_model
-from malachi_model.checker.model.network.simulator.actions import DamageCopy
+from malachi_model.checker.model.network.simulator.actions import DamageCopy, Restart
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.target import coordinator, store
-from malachi_model.reference.target.events import Tick
-from malachi_model.reference.target.messages import Fence, Tail
+from malachi_model.reference.target.events import Start, Tick
+from malachi_model.reference.target.messages import Fence, Status, Tail
 from malachi_model.spec.values import replace
 
 RECORDS = BACKLOG_ROUNDS + 10
@@ -124,6 +124,24 @@ def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
     stage.coordinate(lose=kind("Tail", to=stage.brokers()[2]))
     assert stage.truth.is_whole(disk, segment)
     assert not stage.truth.partly_healed
+
+
+def test_a_store_that_forgets_a_damage_has_not_begun_to_heal():
+    def forgetting(node, event):
+        node, sends = store.step(node, event)
+        if isinstance(event, Start):
+            fenced = ((key, replace(it, status=Status.FENCED)) for key, it in node.copies.items())
+            node = replace(node, copies=node.copies.update(fenced))
+        return node, sends
+
+    stage = Stage(small_layout(), Roles(store=forgetting))
+    stage.produce("a")
+    stage.produce("b", lose=kind("Replicate", to=stage.brokers()[2]))
+    stage.roll(lose=kind("Tail"))
+    stage.do(DamageCopy(stage.brokers()[1], stage.segment().id))
+
+    with pytest.raises(BreachError):
+        stage.do(Restart(stage.brokers()[1]))
 
 
 @pytest.mark.slow

@@ -57,14 +57,15 @@ def partly_healed_after(
 ) -> Copies:
     """Return the partly healed copies after some writes. `lengths` comes from `sealed_lengths`.
 
-    A copy, named by its disk and its segment, enters the set with its first write after the damage.
+    A copy, named by its disk and its segment, enters the set when it gets its first record back.
+    If a store merely forgets that a copy is damaged, no healing has begun, and nothing is excused.
     A copy of an active segment never counts as partly healed. Once it is no longer marked as
     damaged, it answers fences again, so it has to have every record that it once confirmed.
     """
     for disk, segment_id, records, was_damaged in writes:
         if records >= lengths.get(segment_id, 0):  # The copy is complete, or its segment is active.
             partly_healed -= {(disk, segment_id)}
-        elif was_damaged:
+        elif was_damaged and records > 0:
             partly_healed |= {(disk, segment_id)}
     return partly_healed
 
