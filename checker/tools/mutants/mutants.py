@@ -67,8 +67,11 @@ class Mutant:
         return f"{' '.join(before.split())} => {' '.join(after.split())}"
 
 
-_made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
-"""A cache of each module's mutants by its path and source, as making them needs parsing."""
+_made: dict[tuple[str, Path, str], tuple[Mutant, ...]] = {}
+"""A cache of each module's mutants by its name, path and source, as making them needs parsing.
+
+The name is part of each mutant's name, and depends on the folder from which the module was found.
+"""
 
 
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
@@ -78,7 +81,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 def mutants_in(page: Module) -> tuple[Mutant, ...]:
     """Return every distinct mutant of one module."""
-    key = page.path, page.source
+    key = page.name, page.path, page.source
     if key not in _made:
         _made[key] = tuple(_module_mutants(page))
     return _made[key]

@@ -159,6 +159,14 @@ def test_names_are_unique_and_each_is_another_program() -> None:
     assert len(names) == len(sources) == len(every)
 
 
+def test_a_mutant_is_named_from_the_folder_that_was_asked_for(tmp_path: Path) -> None:
+    (tmp_path / "inner").mkdir()
+    (tmp_path / "inner/rule.py").write_text("def f(a):\n    return a + 1\n", "utf-8")
+
+    for folder, module in ((tmp_path, "inner.rule"), (tmp_path / "inner", "rule")):
+        assert {it.name.partition(":")[0] for it in mutants_of(folder)} == {module}
+
+
 def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
     every = mutants_of(REFERENCE)
     some = sample_mutants(every, 300, seed=0)
