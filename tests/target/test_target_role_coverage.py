@@ -1,5 +1,6 @@
 """The default scopes reach nearly all branches of the roles, and `check -v` says which not."""
 
+import inspect
 import re
 from dataclasses import replace
 
@@ -16,7 +17,7 @@ from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
-from malachi_model.reference.target import coordinator, store
+from malachi_model.reference.target import coordinator, store, vnode
 
 PRODUCE, ROLL = "p0 asks f1 to produce a", "o0 asks f1 to roll t/r0"
 ONE_BROKER = Bounds(brokers=1, replicas=1, repeats=True, most_segments=1)
@@ -36,6 +37,14 @@ def test_only_the_steps_of_the_search_count():
 
     assert "choose_brokers" in searched - prepared
     assert store.step.__code__ is code
+
+
+@pytest.mark.slow
+def test_a_function_with_an_assertion_counts_too():
+    """Pytest would rewrite such a function, which then gets no probes: see `plain_rules`."""
+    assert "assert " in inspect.getsource(vnode.serve)
+
+    assert "serve" in functions_reached(requests=(PRODUCE,))
 
 
 @pytest.mark.slow
