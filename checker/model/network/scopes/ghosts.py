@@ -62,7 +62,14 @@ from malachi_model.reference.target.messages import (
     TopicCommand,
 )
 from malachi_model.reference.target.store import Store
-from malachi_model.reference.target.values import Membership, RequestId, Segment, Span, Topic
+from malachi_model.reference.target.values import (
+    Address,
+    Membership,
+    RequestId,
+    Segment,
+    Span,
+    Topic,
+)
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
@@ -135,6 +142,18 @@ def after_writes(facts: Facts, writes: Iterable[Write]) -> Facts:
     return replace(facts, partly_healed=partly_healed_after(facts.partly_healed, writes, lengths))
 
 
+class Clocks(NamedTuple):
+    """The times in a search. Clocks move only in the run that builds the initial state."""
+
+    of_node: Mapping[Address, int]
+    """The time that each node's clock shows."""
+    latest: int
+    """The highest time that a coordinator has seen at a tick, or can see in the search.
+
+    Retention counts a segment's age up to this time: see `Truth.latest_clock`.
+    """
+
+
 class Listed(NamedTuple):
     """The part of a vnode's state that the history variable `facts` follows."""
 
@@ -150,10 +169,10 @@ class Listed(NamedTuple):
 
 
 def after_vnode_step(
-    facts: Facts, before: Listed, after: Listed, cause: Message | None, now: int
+    facts: Facts, before: Listed, after: Listed, cause: Message | None, clocks: Clocks
 ) -> Facts:
     """Return `facts` after a step of a vnode, which the message `cause` has led to."""
-    listings = facts.listings
+    listings, now = facts.listings, clocks.of_node[after.name]
     # The invariants ask only which command or commit made a change. Any other cause would tell
     # states apart that have the same future.
     cause = cause if isinstance(cause, Operate | Forward) else None
@@ -172,11 +191,10 @@ class Judges:
     """Checks the invariants on the states and the replies of one search."""
 
     def __init__(
-        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], now: int
+        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], clocks: Clocks
     ) -> None:
         self.layout = layout
-        self.now = now
-        """The time on every clock. It passes only in the run that builds the initial state."""
+        self.clocks = clocks
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
         self.invariants = invariants
@@ -195,7 +213,7 @@ class Judges:
             calls,
             facts.promised,
             facts.joined,
-            latest_clock=self.now,
+            latest_clock=self.clocks.latest,
             memberships=facts.memberships,
             suspected=self.suspected,
             partly_healed=facts.partly_healed,

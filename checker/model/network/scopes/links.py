@@ -288,14 +288,15 @@ def is_possible(node: Node, happening: Happening) -> bool:
 
 def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  # noqa: PLR0911 - one case for each happening
     """Let a node take the step that `transport.Network` would let it take."""
-    roles, now = wiring.roles, wiring.judges.now
+    roles, now = wiring.roles, wiring.judges.clocks.of_node
     match offer.happening:
-        case Arrival(sender, _, message):
-            return roles.step(node, Delivery(sender, message, now))
-        case Ask(request, _, operation):
-            return roles.step(node, Delivery(request.client, Request(request, operation), now))
-        case Fire(_, suspects):
-            return roles.step(node, Tick(now, suspects))
+        case Arrival(sender, to, message):
+            return roles.step(node, Delivery(sender, message, now[to]))
+        case Ask(request, frontend, operation):
+            asked = Request(request, operation)
+            return roles.step(node, Delivery(request.client, asked, now[frontend]))
+        case Fire(name, suspects):
+            return roles.step(node, Tick(now[name], suspects))
         case Restart():
             return roles.step(crashed(node), Start(offer.fresh_id))
         case Stop():
@@ -408,8 +409,8 @@ class NodeRule:
             return (after_store_step(facts, before, after),)
         if isinstance(before, Vnode) and isinstance(after, Vnode):
             cause = happening.message if isinstance(happening, Arrival) else None
-            now = self.wiring.judges.now
-            return (after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, now),)
+            clocks = self.wiring.judges.clocks
+            return (after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, clocks),)
         calls = ghosts[1]  # The node is a frontend, whose rule has both history variables.
         return self.wiring.judges.after_answers(facts, calls, reaction.responses)
 

@@ -34,6 +34,7 @@ from malachi_model.checker.model.network.scopes.ghosts import (
     FACTS,
     FAULTS,
     Calls,
+    Clocks,
     Facts,
     Invariants,
     Judges,
@@ -70,6 +71,7 @@ from malachi_model.checker.model.network.simulator.actions import (
     Fire,
     LoseDisk,
     Restart,
+    SetClock,
     Stop,
 )
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
@@ -94,7 +96,7 @@ class TargetScope:
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
-        self.judges = Judges(self.layout, invariants, self._suspected(), self.first.network.now)
+        self.judges = Judges(self.layout, invariants, self._suspected(), self._clocks())
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
         """All requests, with those of the setup."""
         self.wiring = Wiring(
@@ -115,6 +117,14 @@ class TargetScope:
         if self.layout.settings.grace or any(it.node in self.layout.frontends for it in self.ticks):
             return frozenset(self.layout.brokers)
         return self.first.truth.suspected
+
+    def _clocks(self) -> Clocks:
+        """Return the clocks as the setup has left them."""
+        network = self.first.network
+        of_node = {name: network.clock_of(name) for name in network.nodes}
+        coordinators = [of_node[name] for name in self.layout.coordinators] or [network.now]
+        # A coordinator may have ticked in the setup, before its clock was set back.
+        return Clocks(of_node, latest=max(self.first.truth.latest_clock, *coordinators))
 
     def _check_uncut_lines(self) -> None:
         """Raise LineError if the setup exceeds a bound, or if a line cannot be searched.
@@ -142,7 +152,7 @@ class TargetScope:
         """Parse lines that must all be actions of one `kind`, which an error calls `word`."""
         actions = [self.reader.action(line) for line in lines]
         for line, action in zip(lines, actions, strict=True):
-            if isinstance(action, Elapse):
+            if isinstance(action, Elapse | SetClock):
                 raise LineError(line, "belongs in `first`: time stands still during the search")
             if not isinstance(action, kind):
                 raise LineError(line, f"is no {word}")

@@ -24,6 +24,7 @@ from malachi_model.checker.model.network.simulator.actions import (
     Fire,
     LoseDisk,
     Restart,
+    SetClock,
     Stop,
 )
 from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic, Roles, first_nodes
@@ -169,7 +170,7 @@ class Reader:
         self.numbers: dict[Address, int] = {}
         """The number of each client's latest request."""
 
-    def action(self, line: str) -> Action:  # noqa: PLR0911 - one case for each action
+    def action(self, line: str) -> Action:  # noqa: C901, PLR0911 - one case for each action
         """Return the action that a line describes. A request uses up its client's next number."""
         if ";" in line:
             raise LineError(
@@ -185,7 +186,9 @@ class Reader:
                 request = RequestId(client, self.numbers[client])
                 return Ask(request, frontend, _operation(line, words, request, brokers))
             case [ms, "ms", "pass"]:
-                return Elapse(*_numbers(line, ms, example="0"))
+                return Elapse(_milliseconds(line, ms))
+            case [node, "has", "a", "clock", "that", "is", *error]:
+                return SetClock(self.require(line, node, self.nodes), _skew_ms(line, error))
             case [node, "ticks"]:
                 return Fire(self.require(line, node, self.nodes))
             case [node, "ticks", "and", "suspects", *suspects] if suspects:
@@ -204,8 +207,8 @@ class Reader:
                 raise LineError(
                     line,
                     "is no action: write `p1 asks f1 to ...`, `c1 ticks`, `c1 ticks and suspects"
-                    " b1`, `f1 restarts`, `b1 loses its disk`, `b1 dies` or `b1 finds t/r0/s0"
-                    " damaged`",
+                    " b1`, `f1 restarts`, `b1 loses its disk`, `b1 dies`, `b1 finds t/r0/s0"
+                    " damaged`, `100 ms pass` or `c1 has a clock that is 100 ms behind`",
                 )
 
     def pattern(self, text: str) -> Pattern:
@@ -283,6 +286,26 @@ def _operation(  # noqa: C901, PLR0911, PLR0912 - one case for each operation
                 " `merge t/r1 and t/r2`, `create t`, `seal t`, `delete t`, `describe t`, `bind t"
                 " to POLICY`, `unbind t`, `add v2`, `add b4`, `retire b1` or `check the health`",
             )
+
+
+def _skew_ms(line: str, words: list[str]) -> int:
+    """Return by how much a clock is ahead, from the `words` after `has a clock that is`."""
+    match words:
+        case ["right"]:
+            return 0
+        case [ms, "ms", "ahead" | "behind" as direction]:
+            return _milliseconds(line, ms) * (1 if direction == "ahead" else -1)
+        case _:
+            raise LineError(
+                line, "sets no clock: end it with `100 ms ahead`, `100 ms behind` or `right`"
+            )
+
+
+def _milliseconds(line: str, word: str) -> int:
+    """Return the duration in a word. It may be written as reports write it, as in `1,000`."""
+    has_separators = re.fullmatch("[0-9]{1,3}(,[0-9]{3})+", word)
+    (ms,) = _numbers(line, word.replace(",", "") if has_separators else word, example="0")
+    return ms
 
 
 def _own_name(line: str, word: str, what: str) -> str:

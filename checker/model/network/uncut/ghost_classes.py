@@ -180,7 +180,7 @@ class GhostClasses:
         if note.writes:
             facts = after_writes(facts, note.writes)
         if note.listed is not None:
-            facts = after_vnode_step(facts, *note.listed, self.judges.now)
+            facts = after_vnode_step(facts, *note.listed, self.judges.clocks)
         before_replies = facts, calls
         after_replies = self.judges.after_answers(facts, calls, note.responses)
         violations = self.judges.in_ghosts(before_replies, after_replies)

@@ -476,7 +476,7 @@ def _judges_of_only(names: Collection[str], scope: TargetScope) -> Judges:
         tuple(invariant for invariant in kind if invariant.__name__ in names)
         for kind in astuple(given.invariants)
     )
-    return Judges(scope.layout, Invariants(*selected), given.suspected, given.now)
+    return Judges(scope.layout, Invariants(*selected), given.suspected, given.clocks)
 
 
 def _names_of(invariants: Invariants) -> frozenset[str]:
