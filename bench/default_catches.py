@@ -14,9 +14,9 @@ gives one of these outcomes, with the part that decided it:
 
 The kinds `seeded` and `interactions` replace a function in memory. The others edit a copy of the
 source, so they also get the edit-guided runs, as a user's edit would. They are `reported`, `blind`,
-`blind-target` and `changes`, and three that were written to test the proof or the conformance
-tests: `lossy`, `role-changes` and `frontend`. If a bug names a default scope that shows it, that
-scope comes first. Only a broken invariant counts, and no changed number.
+`blind-target` and `changes`, and four that were written to test the proofs or the conformance
+tests: `large`, `lossy`, `role-changes` and `frontend`. If a bug names a default scope that shows
+it, that scope comes first. Only a broken invariant counts, and no changed number.
 """
 
 import argparse
@@ -59,7 +59,7 @@ from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit
 from testbed.checkouts import ROOT, Checkout, reported_faults
-from testbed.defects import blind_defects
+from testbed.defects import blind_defects, large_defects
 from testbed.defects.interactions import HARMFUL
 from testbed.pinned_patches import LOSSY_EDITS, patched
 from testbed.releases import released
@@ -133,6 +133,13 @@ def harmful_changes() -> Iterator[Bug]:
                 yield Bug(f"{folder}/{patch.stem}", protocols, edit=partial(patched, patch=patch))
 
 
+def large_numbers() -> Iterator[Bug]:
+    """Yield the defects that need huge numbers, with which `prove --repaired` is tested."""
+    for each in large_defects.DEFECTS:
+        protocols = (REPAIRED,) if each["function"].startswith("repairs.") else OLDER
+        yield Bug(each["function"], protocols, edit=partial(_with_large_defect, each))
+
+
 def lossy_edits() -> Iterator[Bug]:
     """Yield the edits of the target that lose records, with which the proof is tested."""
     return _patches_of_the_target(LOSSY_EDITS.rglob("*.patch"))
@@ -156,6 +163,7 @@ KINDS = {
     "blind": blind,
     "blind-target": blind_in_target,
     "changes": harmful_changes,
+    "large": large_numbers,
     "lossy": lossy_edits,
     "role-changes": role_changes,
     "frontend": frontend_mistakes,
@@ -170,6 +178,10 @@ def _patches_of_the_target(patches: Iterable[Path]) -> Iterator[Bug]:
 
 def _with_blind_defect(defect: dict[str, str], copy: Checkout) -> AbstractContextManager[None]:
     return copy.edited(defect["file"], blind_defects.text_with(defect, copy.root))
+
+
+def _with_large_defect(defect: dict[str, str], copy: Checkout) -> AbstractContextManager[None]:
+    return _with_blind_defect(large_defects.source_edit(defect), copy)
 
 
 @dataclass(frozen=True)
