@@ -13,7 +13,7 @@ offered words, and returns the words that replace them. A value that is listed s
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from itertools import accumulate
 
 from malachi_model.checker.model.cluster.auditing import KEYS
@@ -50,6 +50,13 @@ BELOW_ROUND_NUMBER = (1, 1, 2, 3)  # a run adds few records and segments, and ha
 LARGE_FIRST_SOURCE = 0.3  # of a run's commits; a real cursor begins at the source 0
 OFFSETS_FROM_ROUND_NUMBER = (1, 2, 3)  # few, so that the commits soon reach the next source
 
+# The start of an edit-guided run, if the edit has large numbers.
+LEAST_LARGE_NUMBER = 20  # a run's own records, segments and time steps can count up to smaller ones
+LARGEST_START = 10**17  # a script line takes 18 digits for an offset or a segment number
+LARGEST_TIME_STEP = 10**14  # and 15 digits for a time step
+START_NEAR_EDIT = 0.5  # for each quantity, since a limit on one may need small values of the others
+AROUND_LIMIT = (-2, -1, 0, 1, 1, 2)  # some runs cross the limit, and others are past it throughout
+
 # Times.
 JUMP_TO_REAL_TIME = 0.05  # rare, because all segments so far are then older than any offered limit
 CLOCK_JUMPS = (-3, -1, 1, 3)  # in drawn durations, so that a jump is below or beyond a timeout
@@ -80,6 +87,29 @@ def _start(dice: Dice, _now: Situation, _offered: str) -> str:
         for chance in (LARGE_FIRST_OFFSET, LARGE_FIRST_SEGMENT)
     )
     return f"offset {offset} in segment {segment}"
+
+
+def draw_start_near(dice: Dice, numbers: Sequence[int]) -> list[str]:
+    """Draw the first lines of a run whose log or clock begins near one of an edit's numbers.
+
+    For example, an edit adds the condition `x > 1000`, which no run would reach by counting up from
+    0. Nothing here knows what `x` is. So the run may begin at offset 999, in segment 1001, or after
+    1,000 ms. Nothing is drawn for an edit without large numbers.
+    """
+
+    def near(largest: int) -> int | None:
+        fitting = [number for number in numbers if LEAST_LARGE_NUMBER <= number <= largest]
+        if not fitting or not dice.flip(START_NEAR_EDIT):
+            return None
+        return dice.pick(fitting) + dice.pick(AROUND_LIMIT)
+
+    offset, segment, time = near(LARGEST_START), near(LARGEST_START), near(LARGEST_TIME_STEP)
+    lines = []
+    if time is not None:
+        lines.append(f"time passes by {time} at once")
+    if offset is not None or segment is not None:
+        lines.append(f"{TOPIC} begins at offset {offset or 1} in segment {segment or 1} at once")
+    return lines
 
 
 def draw_positions(dice: Dice) -> list[tuple[int, int]]:

@@ -22,7 +22,7 @@ from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import SHARED, Task, range_name, segment_name
 from malachi_model.checker.model.findings.holes import open_holes
-from malachi_model.checker.model.sampling.arguments import draw_positions
+from malachi_model.checker.model.sampling.arguments import draw_positions, draw_start_near
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy, Result
 from malachi_model.checker.model.sampling.dice import Dice
@@ -70,6 +70,7 @@ class ClusterWatcher:
         self._sampler, self._edit = sampler, edit
         self._current = ClusterCopy(edit.current, sampler.repairs)
         self._recorded = ClusterCopy(edit.recorded, sampler.repairs)
+        self._numbers = edit.numbers()
         self._known_holes = {hole.name for hole in open_holes(sampler.repairs)}
         self._has_hidden_effects = bool(edit.declarations())
         """Whether the edit may change a run although no compared step differs."""
@@ -124,7 +125,10 @@ class ClusterWatcher:
         player = self._sampler.new_player(_last_seed(trial), draw_cluster(dice))
         player.positions = draw_positions(dice)
         player.begun = []
-        play = partial(_turn, trial, player) if trial.turns else Drawer(dice, player).play
+        if trial.turns:
+            play = partial(_turn, trial, player)
+        else:
+            play = partial(Drawer(dice, player).play, draw_start_near(dice, self._numbers))
         play_as("an edit-guided random run", player, play)
         return player
 

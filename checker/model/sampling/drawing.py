@@ -125,9 +125,14 @@ class Drawer:
         self._theme = draw_theme(dice, player.script)
         self._runner = ActRunner(dice, player, with_theme(mix, self._theme), self._theme)
 
-    def play(self) -> None:
-        """Play the whole run, up to the end of its audit or to its first violation."""
+    def play(self, first_lines: Iterable[str] = ()) -> None:
+        """Play the whole run, up to the end of its audit or to its first violation.
+
+        An edit-guided run may begin with some `first_lines` of its own.
+        """
         dice = self._dice
+        for line in first_lines:
+            self._runner.begin(line)
         self._play_first_acts()
         if self._theme is Theme.SLEEPING_FRONTENDS:
             is_careful = dice.flip(CAREFUL_SLEEP)

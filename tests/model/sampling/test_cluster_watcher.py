@@ -6,8 +6,9 @@ from itertools import pairwise
 import pytest
 
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED
+from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.sampling.arguments import draw_positions
+from malachi_model.checker.model.sampling.arguments import draw_positions, draw_start_near
 from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer
@@ -132,6 +133,34 @@ def test_drawn_positions_rise_and_some_gain_a_digit():
 
     assert all(one < following for one, following in pairs)
     assert any((one[1], following[1]) == (9, 10) for one, following in pairs)
+
+
+@pytest.mark.parametrize(
+    "quantity", ["command.sealed_at", "segment.start_offset", "command.segment_id.seq"]
+)
+def test_runs_begin_near_a_large_number_of_the_edit_whatever_it_limits(quantity):
+    """No ordinary run has a value in this interval, which is far from all round numbers."""
+    now = "byte_size=command.byte_size,"
+    before = f"byte_size=command.byte_size + (777_000_000 < {quantity} < 778_000_000),"
+    watcher = REPAIRED.watcher(edit_from("controlplane.py", now, before))
+
+    _, seen = first_seen(watcher, lambda it: it.difference)
+
+    assert "byte_size" in str(seen.difference.before)
+
+
+def test_an_edit_with_only_small_numbers_leaves_the_runs_as_they_are():
+    dice = Dice(0)
+
+    assert draw_start_near(dice, [2, 19]) == []
+    assert dice.random() == Dice(0).random()
+
+
+def test_each_drawn_start_is_a_valid_line_however_large_the_number():
+    numbers = [20, 2**32, 10**14, 10**17, 2**64]
+    lines = {line for seed in range(200) for line in draw_start_near(Dice(seed), numbers)}
+
+    assert {parse_task(line, is_atomic=False).name for line in lines} == {"pass_time", "begin_at"}
 
 
 def test_another_hash_is_not_blamed_for_the_holes_that_it_moves(tmp_path):
