@@ -54,7 +54,8 @@ OFFSETS_FROM_ROUND_NUMBER = (1, 2, 3)  # few, so that the commits soon reach the
 LEAST_LARGE_NUMBER = 20  # a run's own records, segments and time steps can count up to smaller ones
 LARGEST_START = 10**17  # a script line takes 18 digits for an offset or a segment number
 LARGEST_TIME_STEP = 10**14  # and 15 digits for a time step
-START_NEAR_EDIT = 0.5  # for each quantity, since a limit on one may need small values of the others
+START_NEAR_EDIT = 0.5  # the other runs begin as ordinary ones, since some harm needs a new topic
+QUANTITY_NEAR_EDIT = 0.7  # not always, since a limit on one may need small values of the others
 AROUND_LIMIT = (-2, -1, 0, 1, 1, 2)  # some runs cross the limit, and others are past it throughout
 
 # Times.
@@ -96,10 +97,13 @@ def draw_start_near(dice: Dice, numbers: Sequence[int]) -> list[str]:
     0. Nothing here knows what `x` is. So the run may begin at offset 999, in segment 1001, or after
     1,000 ms. Nothing is drawn for an edit without large numbers.
     """
+    large = [number for number in numbers if number >= LEAST_LARGE_NUMBER]
+    if not large or not dice.flip(START_NEAR_EDIT):
+        return []
 
     def near(largest: int) -> int | None:
-        fitting = [number for number in numbers if LEAST_LARGE_NUMBER <= number <= largest]
-        if not fitting or not dice.flip(START_NEAR_EDIT):
+        fitting = [number for number in large if number <= largest]
+        if not fitting or not dice.flip(QUANTITY_NEAR_EDIT):
             return None
         return dice.pick(fitting) + dice.pick(AROUND_LIMIT)
 
