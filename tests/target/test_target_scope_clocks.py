@@ -79,6 +79,16 @@ def test_a_vnode_that_stamps_a_seal_with_the_true_time_is_caught(bounds):
 
 
 @pytest.mark.slow
+def test_the_clock_of_a_coordinator_that_never_ticks_excuses_no_early_expiry():
+    first = (PRODUCE, ROLL, "c2 has a clock that is 100 ms ahead")
+    roles = Roles(coordinator=with_shifted_clock(coordinator.step, 60))
+
+    report = search(build_model("mine", replace(BOUNDED, coordinators=2, first=first), roles))
+
+    assert report.trace.law.name == "no_record_expires_before_its_time"
+
+
+@pytest.mark.slow
 def test_an_expiry_that_was_ordered_before_the_clock_went_back_is_no_violation():
     first = (
         PRODUCE,
@@ -101,7 +111,7 @@ def test_a_default_scope_catches_a_coordinator_that_computes_ages_without_a_sign
         return count_expired(log, limits, now + 2**64 if times and now < times[0] else now)
 
     monkeypatch.setattr(coordinator, "count_expired", unsigned)
-    name = "target-slow-read-crash"
+    name = "target-clockbehind-read-crash"
     model = build_model(name, bounds_of(name, scope_entries()))
 
     (breach,) = run_of(model, search(model).trace).player.breaches

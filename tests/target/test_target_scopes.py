@@ -206,6 +206,7 @@ def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
         ({"faults": ("b1 explodes",)}, "is no action"),
         ({"first": ("b1 has a clock that is slow",)}, "sets no clock"),
         ({"first": ("b1 has a clock that is -5 ms ahead",)}, "a word such as 0"),
+        ({"first": ("b1 has a clock that is 5 ms behind",)}, "put `5 ms pass` before it"),
         ({"first": ("1,5 ms pass",)}, "a word such as 0"),
         ({"first": ("c1 has a clock that is right",)}, "names c1"),
         ({"first": ("b1 finds t/r0/s0 damaged",)}, "cannot happen"),

@@ -143,7 +143,7 @@ def after_writes(facts: Facts, writes: Iterable[Write]) -> Facts:
 
 
 class Clocks(NamedTuple):
-    """The times in a search. Clocks move only in the run that builds the initial state."""
+    """What the clocks show during a search. They move only in the steps of the setup."""
 
     of_node: Mapping[Address, int]
     """The time that each node's clock shows."""

@@ -93,6 +93,9 @@ class TargetScope:
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
+        ticking = {tick.node for tick in self.ticks}
+        self.free = [it for it in self.layout.coordinators if bounds.is_uncut and it not in ticking]
+        """The coordinators that tick and restart any number of times."""
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
@@ -102,9 +105,6 @@ class TargetScope:
         self.wiring = Wiring(
             roles, self.judges, first, peers, lost, bounds, is_fair=bounds.must_succeed
         )
-        ticking = {tick.node for tick in self.ticks}
-        self.free = [it for it in self.layout.coordinators if bounds.is_uncut and it not in ticking]
-        """The coordinators that tick and restart any number of times."""
         self.nodes = dict(self.first.network.nodes)
         """The initial state of each node."""
         self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
@@ -122,9 +122,12 @@ class TargetScope:
         """Return the clocks as the setup has left them."""
         network = self.first.network
         of_node = {name: network.clock_of(name) for name in network.nodes}
-        coordinators = [of_node[name] for name in self.layout.coordinators] or [network.now]
-        # A coordinator may have ticked in the setup, before its clock was set back.
-        return Clocks(of_node, latest=max(self.first.truth.latest_clock, *coordinators))
+        # A coordinator expires segments only at a tick. If it never ticks, a clock that is ahead
+        # must not excuse another coordinator's early expiry.
+        ticking = {*self.free, *(tick.node for tick in self.ticks)}
+        at_ticks = [of_node[name] for name in self.layout.coordinators if name in ticking]
+        # A coordinator may also have ticked in the setup, before its clock was set back.
+        return Clocks(of_node, latest=max([self.first.truth.latest_clock, *at_ticks]))
 
     def _check_uncut_lines(self) -> None:
         """Raise LineError if the setup exceeds a bound, or if a line cannot be searched.

@@ -366,6 +366,10 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
         for line, (action, late, lost) in zip(lines, parsed, strict=True):
             if not player.network.is_possible(action):
                 raise LineError(line, "cannot happen at that point")
+            # The invariants take 0 for the earliest time, and would be too lenient below it.
+            if isinstance(action, SetClock) and player.network.now + action.skew_ms < 0:
+                earlier = f"`{-action.skew_ms} ms pass`"
+                raise LineError(line, f"sets a clock below 0: put {earlier} before it")
             waiting = list(player.do(action).sent)
             while waiting and len(player.played) < MOST_FIRST_STEPS:
                 message_id, _ = waiting.pop(0)
