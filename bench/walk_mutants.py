@@ -26,6 +26,7 @@ from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.conform.ways import run_on_reference
 from malachi_model.checker.model.calls.calls import Answered, Arguments, Effects, Forwarder, Run
 from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes
 from malachi_model.checker.tools.mutants.patches import REFERENCE
@@ -109,7 +110,9 @@ class MutatedFrontend:
         signal.setitimer(signal.ITIMER_VIRTUAL, PATIENCE)
         self._real.__code__ = self._wrong
         try:
-            yield
+            # With all scenarios in memory, one garbage collection can outlast the timer.
+            with collector_paused():
+                yield
         finally:
             self._real.__code__ = self._right
             signal.setitimer(signal.ITIMER_VIRTUAL, 0)
