@@ -117,6 +117,8 @@ def test_a_default_scope_catches_a_coordinator_that_computes_ages_without_a_sign
     (breach,) = run_of(model, search(model).trace).player.breaches
 
     assert breach.invariant == "no_record_expires_before_its_time"
+    assert "sealed at 100 ms and has to be kept for 50 ms" in breach.harm
+    assert "no coordinator's clock has passed 0 ms" in breach.harm
     assert scope_named(name).level is Level.QUICK
 
 

@@ -229,8 +229,19 @@ def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | Non
             return Harm(f"{name} has expired while it was still active", segment.id)
         if not any(_may_expire(truth, topic, segment, clock) for topic, clock in versions):
             said = f"{name} has expired, although it never exceeded its topic's retention policy"
-            return Harm(said, segment.id)
+            return Harm(said + _age_text(truth, change.before.topic, segment.seal), segment.id)
     return None
+
+
+def _age_text(truth: Truth, topic: Topic, seal: Seal) -> str:
+    """Return the clause that shows a segment to be too young, if its topic limits the age."""
+    max_age_ms = truth.policy_of(topic).retention.max_age_ms
+    if max_age_ms is None:
+        return ""
+    return (
+        f"; it was sealed at {seal.sealed_at:,} ms and has to be kept for {max_age_ms:,} ms, but no"
+        f" coordinator's clock has passed {truth.latest_clock:,} ms"
+    )
 
 
 def _with_last_clocks(truth: Truth, name: TopicName) -> Iterator[tuple[Topic, int]]:
