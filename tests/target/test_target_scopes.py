@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.commands import main
 from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
 from malachi_model.checker.model.network.invariants.operator_invariants import OPERATOR_INVARIANTS
 from malachi_model.checker.model.network.random.random_runs import play_script
@@ -18,6 +19,7 @@ from malachi_model.checker.model.scopes.scopes_file import mistakes_in, network_
 from malachi_model.checker.model.scopes.target_scopes import bounds_of
 from malachi_model.checker.search.contract import check_contract
 from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Delivery, Start
@@ -159,7 +161,20 @@ def test_a_request_without_an_answer_breaks_a_scope_that_must_succeed():
 
     assert trace.law.name == "every_valid_request_succeeds"
     assert harm_of(model, trace).startswith("p1.1 gets no answer")
+    assert "nodes retry only at a tick" in harm_of(model, trace)
     assert counterexample(replace(limits, lost=()))[1] is None
+
+
+@pytest.mark.slow
+def test_saving_a_run_that_only_waits_says_that_its_replay_shows_no_violation(tmp_path, capsys):
+    scope = tmp_path / "mine.toml"
+    scope.write_text(
+        "[mine.network]\nbrokers = 1\nreplicas = 1\nmust_succeed = true\n"
+        'requests = ["p1 asks f1 to produce a"]\nlost = ["b1 -> f1"]\n'
+    )
+
+    assert main.run(["check", str(scope), "--out", str(tmp_path / "out")]) == Exit.BROKEN
+    assert "replaying it will not show the violation" in capsys.readouterr().err
 
 
 def test_a_users_own_invariant_is_checked_beside_the_others():
@@ -205,9 +220,9 @@ def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
         ({"requests": ("f1 ticks",)}, "is no request"),
         ({"faults": ("b1 explodes",)}, "is no action"),
         ({"first": ("b1 has a clock that is slow",)}, "sets no clock"),
-        ({"first": ("b1 has a clock that is -5 ms ahead",)}, "a word such as 0"),
+        ({"first": ("b1 has a clock that is -5 ms ahead",)}, "with no sign"),
         ({"first": ("b1 has a clock that is 5 ms behind",)}, "put `5 ms pass` before it"),
-        ({"first": ("1,5 ms pass",)}, "a word such as 0"),
+        ({"first": ("1,5 ms pass",)}, "a whole number of milliseconds"),
         ({"first": ("c1 has a clock that is right",)}, "names c1"),
         ({"first": ("b1 finds t/r0/s0 damaged",)}, "cannot happen"),
         ({"first": ("f1 ticks; slow: f1 -> b1",)}, "one of late, lost"),

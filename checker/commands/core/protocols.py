@@ -193,7 +193,13 @@ class _Target(Protocol):
         from malachi_model.checker.model.network.scopes.scope_runs import run_of
         from malachi_model.checker.report.target_runs import save_run
 
-        save_run(folder, run_of(scope.build(), trace), name, scope.sentence)
+        run = run_of(scope.build(), trace)
+        path = save_run(folder, run, name, scope.sentence)
+        if not run.player.breaches:
+            complain(
+                f"{path} has the steps, but replaying it will not show the violation: only the"
+                f" search checks {trace.law.name} in this scope"
+            )
 
     def seeds(self, level: Level) -> range:
         return range(TARGET_RUNS[level])

@@ -303,9 +303,10 @@ def _skew_ms(line: str, words: list[str]) -> int:
 
 def _milliseconds(line: str, word: str) -> int:
     """Return the duration in a word. It may be written as reports write it, as in `1,000`."""
-    has_separators = re.fullmatch("[0-9]{1,3}(,[0-9]{3})+", word)
-    (ms,) = _numbers(line, word.replace(",", "") if has_separators else word, example="0")
-    return ms
+    if not re.fullmatch("[0-9]{1,20}|[0-9]{1,3}(,[0-9]{3}){1,5}", word):
+        wanted = "a whole number of milliseconds belongs, with no sign and at most 20 digits"
+        raise LineError(line, f"has {word}, where {wanted}")
+    return int(word.replace(",", ""))
 
 
 def _own_name(line: str, word: str, what: str) -> str:

@@ -19,6 +19,7 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.invariants.harms import Harm, subject_of
 from malachi_model.checker.model.network.invariants.statements import invariant_named
 from malachi_model.checker.model.network.invariants.truth import segment_name
 from malachi_model.checker.model.network.playing.player import BreachError, Player
@@ -37,6 +38,11 @@ THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
 """The remark of a counterexample that leads to a dead end."""
 IN_RUNS_ONLY = "This invariant is checked in a sample of the scope's runs, not in every state."
 """The remark of a counterexample that only the invariants of a single run can see."""
+NO_TICK_LEFT = (
+    "nodes retry only at a tick, and this run has none left, so if a retry would succeed, test"
+    " liveness with `service_samples` in place of `must_succeed`"
+)
+"""What a report adds if a request stays unanswered, since the scope's bounds may be the cause."""
 
 
 class FailedRunRule:
@@ -157,8 +163,12 @@ def harm_of(model: Model, trace: Trace) -> str:
     last = states[-1]
     before = states[-2] if trace.moves else last
     harms = {**judges.in_state(last), **judges.in_step(None, before, last)}
-    # If no safety invariant has that name, the counterexample is about liveness.
-    return harms.get(trace.law.name) or str(judges.unserved(last[FACTS], last[CALLS]))
+    if trace.law.name in harms:
+        return harms[trace.law.name]
+    # No safety invariant has that name, so the counterexample is about liveness.
+    harm = str(judges.unserved(last[FACTS], last[CALLS]))
+    is_waiting = any(call.result is None for call in last[CALLS].values())
+    return Harm(f"{harm}; {NO_TICK_LEFT}", subject_of(harm)) if is_waiting else harm
 
 
 def format_state(state: Mapping[str, Any]) -> Parts:
