@@ -74,9 +74,14 @@ def test_the_reference_passes_and_reaches_every_race(role, tmp_path):
 def backwards(role):
     def step(node, event):
         after, sends = getattr(Roles(), role)(node, event)
-        return after, sends[::-1] * 2
+        # The producers that wait for a new segment have to be answered oldest first (TGT-55).
+        return after, (sends if may_open_a_segment(event) else sends[::-1]) * 2
 
     return step
+
+
+def may_open_a_segment(event):
+    return isinstance(event, Delivery) and isinstance(event.message, m.Present)
 
 
 def sparing_store(node, event):
@@ -205,6 +210,17 @@ def test_a_store_that_sends_all_unconfirmed_records_with_each_batch_is_too_costl
     programs = programs_of("store", tmp_path, store_that_replicates_each_batch_at_once)
 
     assert "no_record_is_replicated_over_and_over" in first_failure(programs, FEW).rule
+
+
+@pytest.mark.slow
+def test_a_vnode_that_answers_the_newest_producer_first_starves_another(tmp_path):
+    def newest_first(node, event):
+        after, sends = vnode.step(node, event)
+        return after, sends[::-1] if may_open_a_segment(event) else sends
+
+    failure = first_failure(programs_of("vnode", tmp_path, newest_first), ["crowd"])
+
+    assert "every_valid_request_succeeds" in failure.rule
 
 
 def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path):
