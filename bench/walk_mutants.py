@@ -107,15 +107,16 @@ class MutatedFrontend:
     def _mutated(self) -> Iterator[None]:
         """Put the mutant in place for a while. An endless loop raises TimeoutError."""
         signal.signal(signal.SIGVTALRM, _give_up)
-        signal.setitimer(signal.ITIMER_VIRTUAL, PATIENCE)
-        self._real.__code__ = self._wrong
-        try:
-            # With all scenarios in memory, one garbage collection can outlast the timer.
-            with collector_paused():
+        # With all scenarios in memory, one garbage collection can outlast the timer. A postponed
+        # one begins as soon as the pause ends, so the timer has to stop before that.
+        with collector_paused():
+            signal.setitimer(signal.ITIMER_VIRTUAL, PATIENCE)
+            self._real.__code__ = self._wrong
+            try:
                 yield
-        finally:
-            self._real.__code__ = self._right
-            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+            finally:
+                self._real.__code__ = self._right
+                signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
     def changes(self, call: MadeCall) -> bool:
         """Return whether the mutant does anything else in a call than the reference did."""
