@@ -8,19 +8,22 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.model.cases.case_types import Heading
+from malachi_model.checker.model.cases.target_cases import case_of_run, run_target_case
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, small_layout
-from malachi_model.checker.model.network.random.random_runs import play_script, shrink
-from malachi_model.checker.model.network.random.simplifying import simplified
-from malachi_model.checker.model.network.simulator.actions import Ask
-from malachi_model.checker.model.network.simulator.nodes import OldTopic
+from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC, Stage, small_layout
+from malachi_model.checker.model.network.random.random_runs import Run, play_script, shrink
+from malachi_model.checker.model.network.random.simplifying import simplified, variant_of
+from malachi_model.checker.model.network.simulator.actions import Ask, Fire
+from malachi_model.checker.model.network.simulator.nodes import OldTopic, Roles
 from malachi_model.checker.report.edited_code import Ran, edited_code_lines
 from malachi_model.checker.report.target_causes import cause_of, program_cause
 from malachi_model.checker.report.target_stories import counterexample_lines, story_lines
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.edits import Edit, OldVersion
-from malachi_model.reference.target.values import Log, Settings, Topic
+from malachi_model.reference.target.messages import AddBroker
+from malachi_model.reference.target.values import Disk, Log, Settings, Topic
 from malachi_model.spec.maps import Map
 from testbed.checkouts import Checkout
 from testbed.pinned_patches import DESIGN_CHANGES, patched
@@ -110,6 +113,26 @@ def test_each_defect_is_marked_and_folding_hides_no_step(defect):
     assert defect.caught_by in run.broken
     assert numbers == list(range(1, len(run.script) + 1))
     assert any("^ THE DEFECT MATTERS HERE" in line for line in lines)
+    assert defect.caught_by in broken_as_a_case(run, defect.name)
+
+
+def broken_as_a_case(run, defect):
+    """Return the invariants that a run violates if it is saved and then replayed."""
+    result = run_target_case(case_of_run(run, Heading("saved", ""), defect))
+    return {each.law for each in result.broken}
+
+
+def test_a_variant_in_a_smaller_cluster_names_no_broker_that_is_gone():
+    """A case that names an unknown broker is refused, so the run could not be replayed."""
+    stage = Stage(small_layout(3, newcomers=1))
+    stage.ask(AddBroker(Disk("b4", 0)))
+    stage.do(Fire("c1", frozenset({"b1", "b4"})))
+    whole = variant_of(Run(stage.player, tuple(stage.script)))
+
+    run = whole._replace(layout=small_layout(3)).play(Roles())
+
+    assert run.script == (Fire("c1", frozenset({"b1"})),)
+    assert broken_as_a_case(run, None) == set()
 
 
 def test_a_log_whose_records_have_expired_does_not_print_like_a_new_one():

@@ -91,6 +91,9 @@ class Variant(NamedTuple):
                 # If the cause no longer sends it, `take_loosely` looks for a similar message.
                 if rank < len(alike):
                     line = replace(step, id=alike[rank].id), alike[rank].message
+            elif isinstance(step, Fire):
+                # A smaller cluster may lack a suspect, and a saved case must not name that one.
+                line = Fire(step.node, step.suspects.intersection(self.layout.brokers)), message
             count = len(player.played)
             take_loosely(player, [line], kept)
             sent_by[place] = [sent for played in player.played[count:] for sent in played.sent]

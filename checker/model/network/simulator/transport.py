@@ -36,7 +36,7 @@ from malachi_model.checker.model.network.simulator.nodes import (
 )
 from malachi_model.checker.model.network.simulator.steps import Step
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
-from malachi_model.reference.target.messages import Message, Request, Send, Sends
+from malachi_model.reference.target.messages import AddBroker, Message, Request, Send, Sends
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Disk
 from malachi_model.spec.values import replace
@@ -101,7 +101,7 @@ class Network:
         assert isinstance(store, Store)
         return store
 
-    def is_possible(self, action: Action) -> bool:  # noqa: PLR0911 - one case for each action
+    def is_possible(self, action: Action) -> bool:  # noqa: C901, PLR0911 - one case for each action
         """Whether an action can happen now."""
         match action:
             case Deliver(is_old=True):
@@ -119,6 +119,8 @@ class Network:
             case DamageCopy(broker, segment_id):
                 is_running = broker in self.layout.brokers and broker not in self.stopped
                 return is_running and segment_id in self.store_of(broker).copies
+            case Ask(operation=AddBroker(disk)) if disk.broker not in self.layout.brokers:
+                return False  # An operator adds only a broker whose store is running.
             case Ask():
                 return action.frontend in self.layout.frontends
             case Elapse(ms):
