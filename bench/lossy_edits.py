@@ -45,7 +45,7 @@ def main() -> int:
             begun = cpu_seconds_of_children()
             try:
                 with patched(copy, patch):
-                    verdict, reason = verdict_of(copy.run(*command, "--runs", given.runs))
+                    verdict, reason = verdict_of(copy.run(*command, "--runs", given.runs), patch)
             except PatchError as error:
                 verdict, reason = "does not fit", str(error)
             verdicts[verdict] += 1

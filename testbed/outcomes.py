@@ -2,13 +2,16 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND, ROOT, Checkout
+from testbed.pinned_patches import commit_of, edited_names
 
 
 def result(copy: Checkout, *arguments: str) -> tuple[int, object]:
@@ -52,17 +55,39 @@ def outcome_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
 PROVE = ("prove", "--protocol", "target", "--jobs", "1", "--format", "json")
 
 
-def verdict_of(done: subprocess.CompletedProcess[str]) -> tuple[str, str]:
-    """Return the verdict of a proof, and its first reason."""
+def verdict_of(
+    done: subprocess.CompletedProcess[str], patch: Path | None = None
+) -> tuple[str, str]:
+    """Return the verdict of a proof, and its first reason.
+
+    The prover doubts each function that differs from the last proof, which is of today's rules. If
+    the rules had a `patch` that is pinned to an earlier commit, that alone would make every verdict
+    `unknown`. So only the doubts about the patch's own code count.
+    """
     report = json.loads(done.stdout or "{}")
     if "steps" not in report:
         return "error", done.stderr.strip().rpartition("\n")[2]
     steps = report["steps"]
+    if patch is not None and commit_of(patch) is not None:
+        edited = edited_names(patch)
+        steps = [step for step in steps if not _is_about_old_rules(step, edited)]
     reasons = [
         f"{it['step']}: {law['law']}" for it in steps for law in it["laws"] if law["refuted"]
     ]
     reasons += [f"{it['step']}: {it['unknown']}" for it in steps if it["unknown"]]
-    return report["verdict"], reasons[0] if reasons else f"{len(steps)} obligations"
+    if reasons:
+        return report["verdict"], reasons[0]
+    had_only_other_doubts = report["verdict"] == "unknown" and steps != report["steps"]
+    return "proved" if had_only_other_doubts else report["verdict"], f"{len(steps)} obligations"
+
+
+def _is_about_old_rules(step: Mapping[str, Any], edited: Collection[str]) -> bool:
+    """Whether a row of a proof's report is a doubt about code that the patch has not edited."""
+    if step["step"] in {"the branches", "uniformity"}:
+        return True  # These two only sum up the rows of the next two kinds.
+    if step["step"] not in {"a branch", "beyond the bounds"}:
+        return False
+    return not any(re.search(rf"{re.escape(name)}\b", step["unknown"]) for name in edited)
 
 
 PATIENT = ("--start-ms", "120000", "--turn-ms", "30000")

@@ -103,6 +103,23 @@ def with_patch(rules: Rules, patch: Path) -> Rules:
         return _read(Path(root, "reference"))
 
 
+def edited_names(patch: Path) -> set[str]:
+    """Return the definitions that a pinned patch adds or changes, such as `target.store.locate`."""
+    commit = commit_of(patch)
+    assert commit is not None, "the patch is pinned"
+    base = rules_at(commit)
+    names = set()
+    for path, text in with_patch(base, patch).items():
+        module = path.removesuffix(".py").replace("/", ".")
+        old, new = (_by_name(ast.parse(each).body) for each in (base.get(path, ""), text))
+        for name, statement in new.items():
+            if isinstance(statement, ast.Import | ast.ImportFrom):
+                continue
+            if name not in old or ast.unparse(old[name]) != ast.unparse(statement):
+                names.add(f"{module}.{name}")
+    return names
+
+
 def with_additions(rules: Rules, base: Rules, today: Rules) -> Rules:
     """Return some rules with each module and definition that today's have and the base lacks."""
     result = {name: text for name, text in today.items() if name not in base} | dict(rules)

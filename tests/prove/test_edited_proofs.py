@@ -56,17 +56,34 @@ def test_an_edit_that_loses_records_is_refuted(copy, patch):
 )
 def test_an_edit_that_loses_records_only_beyond_the_bounds_is_not_proved(copy, patch):
     with patched(copy, patch):
-        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
+        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"), patch)
 
     assert verdict in {"unknown", "refuted"}, reason
 
 
 @pytest.mark.long
 def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
-    with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
-        verdict, reason = verdict_of(copy.run(*PROVE))
+    """This is also the control of the two tests above, whose patches are for the same rules.
+
+    If the prover refuted or doubted those rules without any harmful patch, the two tests would show
+    nothing.
+    """
+    patch = DESIGN_CHANGES / "correct-new-message.patch"
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE), patch)
 
     assert verdict == "proved", reason
+
+
+def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_revision(copy):
+    """Revision 3 has changed what an `Expire` guarantees, and the older vnode relies on more."""
+    with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
+        done = copy.run(*PROVE, "vnode", "Expire", "--runs", "0")
+
+    (step,) = (it for it in json.loads(done.stdout)["steps"] if it["step"] == "a vnode gets Expire")
+    assert step["laws"]
+    assert not step["unknown"]
+    assert not any(law["refuted"] for law in step["laws"])
 
 
 def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):

@@ -345,8 +345,9 @@ def expire(history: History, _to: Address, message: messages.Expire) -> Formula:
     past, limits = history.segment(message.segment_id), message.limits
     # A message without limits is about a deleted topic, whose segments are *covered*: somebody has
     # asked for their removal. Otherwise `over_limits` counts the segments that exceed the limits.
+    # Before revision 3, a vnode does not read the limits, so every `Expire` has to be covered.
     is_due = past.is_covered
-    if limits is not None:
+    if limits is not None and history.terms.expires_by_policy_of_the_moment:
         is_due = ascending(past.id.seq + 1, history.over_limits(past.id.range_id, limits))
     return all_of(past.is_opened, past.is_sealed, is_due)
 
