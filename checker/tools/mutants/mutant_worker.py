@@ -18,6 +18,7 @@ from types import FrameType
 from typing import Any, Literal
 
 import pytest
+from _pytest import runner
 from _pytest.runner import runtestprotocol
 
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -64,7 +65,10 @@ class FailureRecorder:
     """A pytest plugin that records how each test in this process failed."""
 
     def __init__(self, root: Path) -> None:
-        self.base = tuple(str(root / name) for name in BASE)
+        # A timeout can interrupt pytest in the middle of a setup or a teardown. One of pytest's own
+        # assertions then fails in the next test, and that says nothing about the mutant either.
+        of_pytest = Path(runner.__file__).parent
+        self.base = (*(str(root / name) for name in BASE), str(of_pytest))
         self.raised: list[How] = []
 
     @pytest.hookimpl(wrapper=True)

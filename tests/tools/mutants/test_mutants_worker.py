@@ -152,15 +152,24 @@ def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
     assert (answer["verdict"], answer["how"]) == ("raised", "exception")
 
 
-def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
+def endless_mutant_tried(pool: Pool, seconds: float) -> Answer:
     mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
     request: dict[str, Any] = {"name": "", "module": "rolling", "source": endless.source}
-    request |= {"tests": [(name, 0.2) for name in pool.tests], "scopes": []}
+    request |= {"tests": [(name, seconds) for name in pool.tests], "scopes": []}
 
     ((_, answer),) = pool.run_requests([request])
+    return answer
+
+
+def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
+    answer = endless_mutant_tried(pool, 0.2)
 
     assert (answer["verdict"], answer["how"]) == ("raised", "time")
+
+
+def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> None:
+    assert endless_mutant_tried(pool, 0.002)["verdict"] == "raised"
 
 
 def test_a_mutant_that_changes_nothing_that_is_asked_for_survives(pool: Pool) -> None:
