@@ -61,6 +61,12 @@ class _File(NamedTuple):
     """Each edited branch, with the label under which a path reports it."""
 
 
+def definition_name(path: str, function: str) -> str:
+    """Return the proof's name for a function of a file, such as `target.store.locate`."""
+    module = path.removeprefix("reference/").removesuffix(".py").replace("/", ".")
+    return f"{module}.{function}"
+
+
 def branches_of(modules: Iterable[ModuleType]) -> list[Branch]:
     """Return the branches of the functions and methods of some modules."""
     return [it for module in modules for it in _probed(module, has_edits=False).branches]
@@ -93,7 +99,6 @@ def probing(modules: Iterable[ModuleType], *, has_edits: bool) -> Iterator[set[s
 def _probed(module: ModuleType, *, has_edits: bool) -> _File:
     file = str(module.__file__)
     path = path_in_model(file) or file
-    prefix = path.removeprefix("reference/").removesuffix(".py").replace("/", ".")
     branches: list[Branch] = []
     edited: list[tuple[Probe, str]] = []
 
@@ -101,7 +106,8 @@ def _probed(module: ModuleType, *, has_edits: bool) -> _File:
         labels, counts = {}, Counter[str]()
         for branch in branches_in(node):
             if branch.kind in _EVENTS:
-                name = f"{prefix}.{function}: {_EVENTS[branch.kind].format(branch.code)}"
+                event = _EVENTS[branch.kind].format(branch.code)
+                name = f"{definition_name(path, function)}: {event}"
                 counts[name] += 1
                 labels[branch.number] = name if counts[name] == 1 else f"{name} ({counts[name]})"
                 branches.append(Branch(labels[branch.number], path, branch.line))

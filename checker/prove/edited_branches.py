@@ -61,7 +61,11 @@ def complaint_about(probe: Probe) -> str:
     return f"{probe.path}:{probe.line} in {probe.function}: in the proof, {probe.missing}"
 
 
+def untried_probes(taken: Collection[str]) -> list[Probe]:
+    """Return each edited branch that was not taken, although its function was called."""
+    return [probe for probe in unexercised(edited_probes(), taken) if probe.within is not None]
+
+
 def untried_edits(taken: Collection[str]) -> list[str]:
-    """Describe each edited branch that was not taken, although its function was called."""
-    missed = unexercised(edited_probes(), taken)
-    return [complaint_about(probe) for probe in missed if probe.within is not None]
+    """Describe each of the `untried_probes` in a sentence."""
+    return [complaint_about(probe) for probe in untried_probes(taken)]

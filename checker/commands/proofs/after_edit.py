@@ -5,7 +5,12 @@ from typing import Any, Literal, NamedTuple
 from malachi_model.checker.commands.proofs import target
 from malachi_model.checker.commands.proofs.reaching import TOO_NARROW
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.target.guards import doubts, doubts_of_source, doubts_of_uniformity
+from malachi_model.checker.prove.target.guards import (
+    Doubt,
+    doubts,
+    doubts_of_source,
+    doubts_of_uniformity,
+)
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.obligations import obligations
 from malachi_model.checker.support.errors import RuleError
@@ -56,10 +61,11 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
         ]
         return ProofNews("refuted", lines, held, left)
 
-    open_points = [(result["step"], result["unknown"]) for result in results if result["unknown"]]
+    open_points = [Doubt(it["step"], it["unknown"]) for it in results if it["unknown"]]
     if left:
         more = f" and {len(left) - MOST_NAMED} more" if left[MOST_NAMED:] else ""
-        open_points.append((f"not tried in {limit:g} CPU s", ", ".join(left[:MOST_NAMED]) + more))
+        named = ", ".join(left[:MOST_NAMED]) + more
+        open_points.append(Doubt(f"not tried in {limit:g} CPU s", named))
     else:
         open_points += doubts(results, last.called_outside(names))
     open_points += [*doubts_of_uniformity(last), *doubts_of_source(last)]
@@ -67,5 +73,5 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     if not open_points:
         return ProofNews("proved", [f"Still proved: the {touched}."], held, left)
     lines = [f"The proof is undecided. It holds for {len(held)} of the {touched}."]
-    lines += [f"  {what}: {why}" for what, why in open_points]
+    lines += [f"  {doubt.subject}: {doubt.why}" for doubt in open_points]
     return ProofNews("unknown", [*lines, f"Without a limit: {COMMAND}"], held, left)

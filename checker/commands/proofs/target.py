@@ -17,6 +17,7 @@ from malachi_model.checker.prove.target import last_proof, worker
 from malachi_model.checker.prove.target.constants import untested_constants
 from malachi_model.checker.prove.target.guards import (
     EVIDENCE,
+    Doubt,
     doubts,
     doubts_of_source,
     doubts_of_uniformity,
@@ -150,8 +151,8 @@ def prove_target(
             open_points = [*doubts(results, last.called_outside(names) if part else ()), *unsure]
         else:
             left = counted(len(every) - len(names), "obligation")
-            open_points = [(UNREACHED, why) for why in unreached_edits(results)]
-            open_points.append((REST, f"it needs the other {left} too"))
+            open_points = [Doubt(UNREACHED, why) for why in unreached_edits(results)]
+            open_points.append(Doubt(REST, f"it needs the other {left} too"))
         compared = {number for each in results for number in each.get("constants", ())}
         has_new_limit = untested_constants(compared, last.called_outside(()) - last.edited)
         if saved := doubts_of_source(last):
@@ -160,7 +161,7 @@ def prove_target(
             results += try_runs()
         elif records:
             last.record(results)
-        results += [crashed_result(what, why) for what, why in open_points]
+        results += [crashed_result(doubt.subject, doubt.why) for doubt in open_points]
     return [{key: each[key] for key in each if key not in EVIDENCE} for each in results]
 
 

@@ -4,8 +4,8 @@ The proof says nothing about code that its small inputs never reach. For example
 fifth segment would pass without ever running. So the proof also requires branch coverage of the
 roles, no untested large constants, and no edit of a function that it replaces by a substitute.
 
-A *result* is the JSON of one obligation, from `proof.prove_obligation`. A *doubt* is a pair of a
-subject and an explanation, both for the report. These fields of a result are read here:
+Each such reason is a `Doubt`. Most are found in the *results*, each of which is the JSON of one
+obligation, from `proof.prove_obligation`. These fields of a result are read here:
 
 - `step` is the obligation's name, and `unknown` says why it is undecided, if it is.
 - `called` and `taken` name the functions and the branches of the roles that its paths have run.
@@ -16,10 +16,15 @@ subject and an explanation, both for the report. These fields of a result are re
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
-from malachi_model.checker.prove.branches import branches_of, untaken_edits
-from malachi_model.checker.prove.edited_branches import EXERCISED, complaint_about, untried_edits
+from malachi_model.checker.prove.branches import branches_of, definition_name, untaken_edits
+from malachi_model.checker.prove.edited_branches import (
+    EXERCISED,
+    complaint_about,
+    untried_edits,
+    untried_probes,
+)
 from malachi_model.checker.prove.target.constants import modules_in, untested_constants
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import UNTAKEN
@@ -33,21 +38,31 @@ EVIDENCE = ("constants", "taken", "called", EXERCISED, "returned", "crashes")
 """The fields of a result that are no part of the report."""
 
 
-def doubts_of_uniformity(last: LastProof) -> list[tuple[str, str]]:
+class Doubt(NamedTuple):
+    """One reason why the proof is undecided. The report prints it as `UNKNOWN subject: why`."""
+
+    subject: str
+    why: str
+    definitions: tuple[str, ...] = ()
+    """For an untaken branch or a new use of a bound: where it is, as in `target.store.locate`."""
+
+
+def doubts_of_uniformity(last: LastProof) -> list[Doubt]:
     """Return a doubt for each edit that may treat large inputs differently from small ones."""
-    found = [("beyond the bounds", why) for why in last.new_bounded_uses()]
+    uses = dict(last.new_bounded_uses())  # what each definition does that depends on the bounds
+    found = [Doubt("beyond the bounds", f"{name} {what}", (name,)) for name, what in uses.items()]
     advice = (
         "the proof has tried this only on the small inputs that `prove -v` lists. If it treats all"
         " others alike, say so: malachi-model prove --protocol target --record --assume-uniform"
     )
-    return [*found, ("uniformity", advice)] if found else []
+    return [*found, Doubt("uniformity", advice, tuple(uses))] if found else []
 
 
-def doubts_of_source(last: LastProof) -> list[tuple[str, str]]:
+def doubts_of_source(last: LastProof) -> list[Doubt]:
     """Return a doubt if a file was saved during the proof, which may then mix two versions."""
     saved = last.snapshot.changed_file()
     why = f"{saved} changed during the proof, so nothing is proved or recorded: run it again"
-    return [] if saved is None else [("the source", why)]
+    return [] if saved is None else [Doubt("the source", why)]
 
 
 def unreached_edits(results: Sequence[Mapping[str, Any]]) -> list[str]:
@@ -60,7 +75,7 @@ def unreached_edits(results: Sequence[Mapping[str, Any]]) -> list[str]:
 
 def doubts(
     results: Sequence[Mapping[str, Any]], proved_before: Collection[str] = ()
-) -> Iterator[tuple[str, str]]:
+) -> Iterator[Doubt]:
     """Yield what the results leave untried, and why.
 
     `proved_before` names unedited functions that the recorded proof has covered, in obligations
@@ -71,9 +86,9 @@ def doubts(
         """Return the union of one field over all results."""
         return {each for result in results for each in result.get(field, ())}
 
-    yield from (("a replaced function", why) for why in edited_originals())
+    yield from (Doubt("a replaced function", why) for why in edited_originals())
     for why in untested_constants(all_in("constants"), proved_before):
-        yield "the bounds of the proof", why
+        yield Doubt("the bounds of the proof", why)
     if any(result["unknown"] for result in results):
         return  # an obligation that stopped early leaves branches untaken anyway
     for result in results:
@@ -81,15 +96,28 @@ def doubts(
         counter = COUNTED_BY.get(result["step"])  # the function by which it counts a majority
         if counter and counter not in result["called"]:
             why = f"{result['step']} no longer calls {counter}: see checker/prove/target/quorums.py"
-            yield "other numbers of replicas", why
-    known = {*all_in("taken"), *UNTAKEN, *proved_before}
+            yield Doubt("other numbers of replicas", why)
+    yield from _untaken_branches({*all_in("taken"), *UNTAKEN, *proved_before}, all_in(EXERCISED))
+
+
+def _untaken_branches(known: Collection[str], exercised: Collection[str]) -> list[Doubt]:
+    """Return a doubt for each of the first few untaken branches, and one that sums up all of them.
+
+    `known` names the roles' branches that were taken or need no path, and the functions whose
+    branches all count as taken. `exercised` names the edited branches elsewhere that were taken.
+    """
     untaken = [
-        branch.complaint
+        Doubt("a branch", branch.complaint, (branch.function,))
         for branch in branches_of(modules_in(target))
         if branch.name not in known and branch.function not in known
     ]
-    untaken += untried_edits(all_in(EXERCISED))
-    yield from (("a branch", why) for why in untaken[:MOST_BRANCHES])
-    if untaken:
-        advice = "if no run can take one, list it in UNTAKEN in checker/prove/target/narrowing.py"
-        yield "the branches", f"{len(untaken)} untaken in all; {advice}"
+    untaken += [
+        Doubt("a branch", complaint_about(probe), (definition_name(probe.path, probe.function),))
+        for probe in untried_probes(exercised)
+    ]
+    if not untaken:
+        return []
+    advice = "if no run can take one, list it in UNTAKEN in checker/prove/target/narrowing.py"
+    definitions = tuple(sorted({name for doubt in untaken for name in doubt.definitions}))
+    summary = Doubt("the branches", f"{len(untaken)} untaken in all; {advice}", definitions)
+    return [*untaken[:MOST_BRANCHES], summary]

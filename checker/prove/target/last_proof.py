@@ -186,7 +186,7 @@ class LastProof:
             suspects = suspects or names
         # All is repeated. These names only say where to look for a counterexample first.
         self._touches_all = True
-        self.edited |= suspects | {name for name, _ in self._unaccepted_uses()}
+        self.edited |= suspects | {name for name, _ in self.new_bounded_uses()}
 
     def record(self, results: Sequence[Mapping[str, Any]]) -> None:
         """Record a whole proof that holds. Raises CommandError if the file cannot be written.
@@ -264,11 +264,7 @@ class LastProof:
             weights[name] = sqrt(paths[name]) * relevance
         return weights
 
-    def new_bounded_uses(self) -> Iterator[str]:
-        """Describe each edited function that depends on the bounds, or did before the edit."""
-        return (f"{name} {what}" for name, what in self._unaccepted_uses())
-
-    def _unaccepted_uses(self) -> Iterator[tuple[str, str]]:
+    def new_bounded_uses(self) -> Iterator[tuple[str, str]]:
         """Yield each definition whose dependence on the bounds is not the accepted one, and why.
 
         `uniformity.bounded_parts` finds the code that may treat large inputs differently. The
