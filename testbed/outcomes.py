@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Collection, Mapping
@@ -83,11 +82,14 @@ def verdict_of(
 
 def _is_about_old_rules(step: Mapping[str, Any], edited: Collection[str]) -> bool:
     """Whether a row of a proof's report is a doubt about code that the patch has not edited."""
-    if step["step"] in {"the branches", "uniformity"}:
-        return True  # These two only sum up the rows of the next two kinds.
-    if step["step"] not in {"a branch", "beyond the bounds"}:
+    if "definitions" not in step:
         return False
-    return not any(re.search(rf"{re.escape(name)}\b", step["unknown"]) for name in edited)
+    # `edited` has only top-level names, so a method counts as a part of its class.
+    return not any(
+        name == top_level or name.startswith(f"{top_level}.")
+        for name in step["definitions"]
+        for top_level in edited
+    )
 
 
 PATIENT = ("--start-ms", "120000", "--turn-ms", "30000")

@@ -161,8 +161,14 @@ def prove_target(
             results += try_runs()
         elif records:
             last.record(results)
-        results += [crashed_result(doubt.subject, doubt.why) for doubt in open_points]
+        results += map(_result_of_doubt, open_points)
     return [{key: each[key] for key in each if key not in EVIDENCE} for each in results]
+
+
+def _result_of_doubt(doubt: Doubt) -> Plain:
+    """Return a doubt in the form of an undecided obligation, which is how reports list it."""
+    result = crashed_result(doubt.subject, doubt.why)
+    return {**result, "definitions": list(doubt.definitions)} if doubt.definitions else result
 
 
 def _is_refuted(results: Iterable[Any]) -> bool:
