@@ -124,8 +124,11 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield the result of each invariant and goal, then the holes and unexpected rule results."""
+    applied = applied_invariants(report)
     for law in report.laws:
-        word = with_findings(law.verdict, law.but_for)
+        # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
+        is_vacuous = law.verdict == "holds" and law.name not in applied
+        word = "not tested" if is_vacuous else with_findings(law.verdict, law.but_for)
         yield (
             f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{precondition_note(scope, law)}"
         )
