@@ -95,7 +95,7 @@ def search(
     progress: ProgressFun | None = None,
     options: Options = Options(),
 ) -> Report:
-    """Search every reachable state of a model, breadth first.
+    """Search every reachable state of a model, breadth first, or by its `reduced_search`.
 
     The verdict is `holds`, `broken` or `unfinished`. If an invariant fails, the search stops at
     that depth, and reports `broken` with a shortest trace. `unfinished` means that a limit was
