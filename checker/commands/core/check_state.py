@@ -109,7 +109,7 @@ class CheckState:
 
     @property
     def invariants(self) -> int:
-        """The number of invariants whose precondition held in at least one scope."""
+        """The number of invariants, without those that are known to have applied in no scope."""
         return len(
             {name for _, report in self.reports for name in check_report.applied_invariants(report)}
         )
