@@ -1,18 +1,23 @@
 """Safeguards: the reasons to report `unknown` although no claim was refuted.
 
 The proof says nothing about code that its small inputs never reach. For example, a branch for a
-fifth segment would pass without ever running. So the proof also requires branch coverage of the
-roles, no untested large constants, and no edit of a function that it replaces by a substitute.
+fifth segment would pass without ever running. Each gap of that kind is a `Doubt`, and the theorem
+counts as proved only if none of these three functions finds one:
 
-Each such reason is a `Doubt`. Most are found in the *results*, each of which is the JSON of one
-obligation, from `proof.prove_obligation`. These fields of a result are read here:
+- `doubts` reports an edit of a function that the prover replaces by a substitute, a large constant
+  that was never tested, a majority that is counted outside the proved functions, and a branch that
+  was never taken. `UNTAKEN` lists the branches of the roles that need not be taken.
+- `doubts_of_uniformity` reports edited code that may treat large inputs differently from small
+  ones, such as a new loop. It compares the code with the `LastProof`, which a maintainer accepted.
+- `doubts_of_source` reports a file that was saved while the proof ran.
+
+An *obligation* is a part of the proof, such as "a store gets Append", and a *path* is one way
+through its code. Its *result* is the JSON from `proof.prove_obligation`, with these fields:
 
 - `step` is the obligation's name, and `unknown` says why it is undecided, if it is.
 - `called` and `taken` name the functions and the branches of the roles that its paths have run.
-- `EXERCISED` names the branches of edited functions that its paths have passed.
-- `constants` are the numbers with which its paths have compared an unknown.
-
-`UNTAKEN` lists the branches that no path needs to take.
+- `exercised` names the branches that its paths have taken in edited code outside the roles.
+- `constants` are the numbers with which its paths have compared a symbolic value.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -35,7 +40,7 @@ from malachi_model.reference import target
 MOST_BRANCHES = 5
 """The most untaken branches that a report names, to keep it short."""
 EVIDENCE = ("constants", "taken", "called", EXERCISED, "returned", "crashes")
-"""The fields of a result that are no part of the report."""
+"""The fields of a result that only serve to reach the verdict. The report leaves them out."""
 
 
 class Doubt(NamedTuple):
@@ -44,7 +49,7 @@ class Doubt(NamedTuple):
     subject: str
     why: str
     definitions: tuple[str, ...] = ()
-    """For an untaken branch or a new use of a bound: where it is, as in `target.store.locate`."""
+    """The code that a doubt about branches or uniformity is about, as in `target.store.locate`."""
 
 
 def doubts_of_uniformity(last: LastProof) -> list[Doubt]:
@@ -92,10 +97,11 @@ def doubts(
     if any(result["unknown"] for result in results):
         return  # an obligation that stopped early leaves branches untaken anyway
     for result in results:
-        # The lemmas for other numbers of replicas cover only the functions that they name.
-        counter = COUNTED_BY.get(result["step"])  # the function by which it counts a majority
-        if counter and counter not in result["called"]:
-            why = f"{result['step']} no longer calls {counter}: see checker/prove/target/quorums.py"
+        # The obligations try only one number of replicas. For the other numbers, `quorums` proves
+        # the functions that count a majority, which helps only if the roles still call those.
+        step, function = result["step"], COUNTED_BY.get(result["step"])
+        if function and function not in result["called"]:
+            why = f"{step} no longer calls {function}: see checker/prove/target/quorums.py"
             yield Doubt("other numbers of replicas", why)
     yield from _untaken_branches({*all_in("taken"), *UNTAKEN, *proved_before}, all_in(EXERCISED))
 
@@ -117,7 +123,10 @@ def _untaken_branches(known: Collection[str], exercised: Collection[str]) -> lis
     ]
     if not untaken:
         return []
-    advice = "if no run can take one, list it in UNTAKEN in checker/prove/target/narrowing.py"
+    advice = (
+        "if no run can take a branch of a role, list it in UNTAKEN in"
+        " checker/prove/target/narrowing.py"
+    )
     definitions = tuple(sorted({name for doubt in untaken for name in doubt.definitions}))
     summary = Doubt("the branches", f"{len(untaken)} untaken in all; {advice}", definitions)
     return [*untaken[:MOST_BRANCHES], summary]
