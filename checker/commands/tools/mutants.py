@@ -82,6 +82,8 @@ def mutants(
     with progress_line() as show:
         run = prepare_run(plan, path, show, resume=resume)
         is_interrupted = not run_to_end(run)
+    for test in run.disturbed_tests():
+        complain(f"{test} was not used, because it fails while its coverage is measured")
     result = mutation_run.MutantScore(
         run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names
     )

@@ -204,8 +204,27 @@ class MutantServer:
         self.items = {item.nodeid: item for item in session.items}
         self.send_answer({"tests": list(self.items), "failed": session.testsfailed})
         for line in self.requests:
-            self.send_answer(run_in_fork(self.handle_request, json.loads(line)))
+            request = json.loads(line)
+            answer = run_in_fork(self.handle_request, request)
+            if "probe" in request:
+                self.repeat_failed_tests(answer.get("probed", ()))
+            self.send_answer(answer)
         return True
+
+    def repeat_failed_tests(self, measured: Sequence[Answer]) -> None:
+        """Mark each measured test that has failed, but passes alone and without the probes.
+
+        The probes change the code of the reference. That can disturb a test which looks at the code
+        itself, for example at the lines that have run.
+        """
+        for test in measured:
+            if test["failed"]:
+                test["is_disturbed"] = run_in_fork(self.run_plain_test, test).get("passed", False)
+
+    def run_plain_test(self, test: Request) -> Answer:
+        """Run one test on the unchanged reference. Runs in a forked process."""
+        runtestprotocol(self.items[test["name"]], log=False, nextitem=None)
+        return {"passed": not self.failures.raised}
 
     def send_answer(self, answer: Answer) -> None:
         """Write one answer to the parent process, as a line of JSON."""

@@ -298,6 +298,10 @@ class MutationRun:
             each["name"]: each for each in journal.entries("tried")
         }
 
+    def disturbed_tests(self) -> list[str]:
+        """Return the tests that fail only while coverage is measured, and so are not used."""
+        return [each["name"] for each in self.journal.entries("probed") if each.get("is_disturbed")]
+
     def untried(self) -> list[Mutant]:
         """Return the chosen mutants that have no result yet."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
@@ -352,11 +356,11 @@ class MutationRun:
             if "probed" not in answer:
                 raise PoolError("a test or a search ends its process without any mutant: fix it")
             for each in answer["probed"]:
+                if each["failed"] and not each.get("is_disturbed"):
+                    raise PoolError(f"{each['name']} fails without any mutant: fix it first")
                 self.journal.append_line("probed", each)
-        probed = self.journal.entries("probed")
-        failed = [each["name"] for each in probed if each["failed"]]
-        if failed:
-            raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
+        # A test that the probes disturb might fail with any changed code, and so kill every mutant.
+        probed = [each for each in self.journal.entries("probed") if not each["failed"]]
         names = {scope.name for scope in scopes_for_mutants()}
         of_others = catchers_by_probe([each for each in probed if each["name"] not in names])
         return of_others, catchers_by_probe([each for each in probed if each["name"] in names])

@@ -201,6 +201,38 @@ def test_what_a_server_cannot_do_ends_the_run(pool: Pool, golden) -> None:
         list(pool.run_requests([{"probe": ["no such test"]}]))
 
 
+def run_with_tests(monkeypatch, tmp_path, text):
+    """Try one mutant of `rolling._is_open` with only the tests in a text."""
+    tests = tmp_path / "test_own.py"
+    tests.write_text(f"from malachi_model.reference import rolling\n{text}", "utf-8")
+    monkeypatch.setattr(running, "relevant_test_files", lambda _: [FENCES, str(tests)])
+    journal = Journal(None, "", resume=False)
+    journal.append_line("refused", [])
+    mutant = ALL["rolling:_is_open:comparison_changed:1"]
+    run = MutationRun(Plan(by="tests", workers=1), [mutant], journal, None)
+    run.try_mutants()
+    return run
+
+
+@pytest.mark.slow
+def test_a_test_that_only_the_probes_disturb_is_left_out(monkeypatch, tmp_path):
+    text = """
+CODE = rolling._is_open.__code__
+def test_same_code(): assert rolling._is_open.__code__ is CODE
+"""
+    run = run_with_tests(monkeypatch, tmp_path, text)
+
+    (result,) = run.found.values()
+    assert [name.rpartition("::")[2] for name in run.disturbed_tests()] == ["test_same_code"]
+    assert result["by"].startswith(FENCES)
+
+
+@pytest.mark.slow
+def test_a_test_that_always_fails_stops_the_run(monkeypatch, tmp_path):
+    with pytest.raises(PoolError, match="test_wrong fails without any mutant"):
+        run_with_tests(monkeypatch, tmp_path, "def test_wrong(): assert not rolling")
+
+
 @pytest.mark.slow
 def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
     mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
