@@ -95,7 +95,7 @@ class PersistentMap(Mapping[Key, Value_co]):
         """Return every key with its value."""
         return _entries(self._root).items()
 
-    def set(self, key: Key, value: Value_co) -> "PersistentMap[Key, Value_co]":  # type: ignore[misc]
+    def set(self, key: Key, value: Value_co) -> "PersistentMap[Key, Value_co]":  # type: ignore[misc] # covariance is safe, since no map is changed
         """Return a map in which a key has this value."""
         root = _with(self._root, key, value)
         return self if root is self._root else _map(root)
@@ -187,7 +187,7 @@ class MapMutation(MutableMapping[Key, Value]):
 def _map(root: Node[Key, Value]) -> PersistentMap[Key, Value]:
     made: PersistentMap[Key, Value] = object.__new__(PersistentMap)
     made._root = root  # noqa: SLF001 - this is how one is made
-    made._hash = None  # noqa: SLF001
+    made._hash = None  # noqa: SLF001 - this is how one is made
     return made
 
 

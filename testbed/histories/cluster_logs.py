@@ -280,13 +280,13 @@ def first_alarming_cut(lines: Sequence[Line]) -> int:
 
 def has_verdict(segments: Segments, margin: float) -> bool:
     """Whether the end of the log would turn something that waits into an alarm."""
-    known, claims = segments._facts, segments._claims  # noqa: SLF001
+    known, claims = segments._facts, segments._claims  # noqa: SLF001 - asks without ending the log
     for one, facts in known.items():
         loss = next(chain(permanent_losses(facts, margin), provisional_losses(facts)), None)
-        if loss and not segments._why_undecided(one, facts, loss):  # noqa: SLF001
+        if loss and not segments._why_undecided(one, facts, loss):  # noqa: SLF001 - asks without ending the log
             return True
     waiting = ((each, known.get(each.segment_id, SegmentFacts())) for each in claims)
-    return any(not (segments._is_confirmed(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001
+    return any(not (segments._is_confirmed(*one) or segments._why_unsure(*one)) for one in waiting)  # noqa: SLF001 - asks without ending the log
 
 
 def endless_log(segments: int) -> Iterator[Line]:
@@ -306,7 +306,7 @@ def endless_log(segments: int) -> Iterator[Line]:
         cluster.apply(SealSegment(one, Count(1), ByteSize(42), Millis(0)))
     open_frontends(cluster)
     # The observer's notes would only grow.
-    cluster.judge = lambda *_, **__: cluster.facts.clear()  # type: ignore[method-assign]
+    cluster.judge = lambda *_, **__: cluster.facts.clear()  # type: ignore[method-assign] # only for this cluster
     yield next(event_log_lines(cluster.run))
     yield from numbered(each for seed in count() for each in go_on(cluster, seed, segments))
 

@@ -62,7 +62,7 @@ def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
 
     report = said_as_json("check", capsys)
     assert code == Exit.BROKEN
-    assert report["scopes"][0]["trace"]["loop"] == 0  # type: ignore[index] # the schema has it
+    assert report["scopes"][0]["trace"]["loop"] == 0
 
 
 @pytest.mark.slow
@@ -114,7 +114,7 @@ def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
     assert text_code == Exit.BROKEN
     golden("check", text)
     assert text.count("This violates below_9") == 3
-    assert len(report["scopes"][0]["traces"]) == 4  # type: ignore[index] # the schema has it
+    assert len(report["scopes"][0]["traces"]) == 4
 
 
 def test_walks_that_break_nothing_say_that_this_proves_nothing(

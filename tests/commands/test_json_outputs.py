@@ -101,7 +101,7 @@ def test_each_line_of_a_stream_of_events_keeps_to_its_schema(
     transition = SimpleNamespace(op="produce", name="f1 produces")
     left_out = event_stream.left_out_event(
         "roll", SimpleNamespace(transition=transition, reason="it is late")
-    )  # type: ignore[arg-type]
+    )
 
     schema = validator("conform-events")
     lines = [json.loads(line) for line in path.read_text("utf-8").splitlines()]

@@ -169,7 +169,7 @@ def test_what_cannot_be_played_is_counted_by_its_reason(golden) -> None:
     hashed = replace(welcome, capabilities=replace(modest, placement="oracle"))
 
     def left_out(who: object, scope: str = "race") -> dict[str, int]:
-        return dict(exhaustive_suite(scope, who, PROFILES).reasons)  # type: ignore[arg-type] # a welcome
+        return dict(exhaustive_suite(scope, who, PROFILES).reasons)
 
     golden("conform run", left_out(plain), "request_rolls")
     golden("conform run", left_out(hashed))

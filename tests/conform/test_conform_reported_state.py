@@ -53,7 +53,7 @@ def replied(**changed: object) -> Change:
     def change(_message: Message, answer: Message) -> Message:
         if answer["type"] != "reply":
             return answer
-        return {name: each for name, each in {**answer, **changed}.items() if each is not None}  # type: ignore[misc] # terms, by the caller
+        return {name: each for name, each in {**answer, **changed}.items() if each is not None}
 
     return change
 

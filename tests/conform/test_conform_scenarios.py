@@ -98,7 +98,7 @@ def test_each_argument_of_a_call_is_given_in_a_scenario() -> None:
         (message["op"], name)
         for _, message in said()
         if message["type"] == "call"
-        for name in message["args"]  # type: ignore[union-attr] # an object
+        for name in message["args"]
     }
 
     assert {(op, name) for op, call in CALLS.items() for name in call.arguments} - given == set()

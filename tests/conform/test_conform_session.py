@@ -27,7 +27,7 @@ FIRST = SegmentId(ROOT, Sequence(0))
 
 def with_call(name: str, **changed: object) -> ReferenceAdapter:
     """The reference with one call exchanged."""
-    operation = replace(OPERATIONS[name], **changed)  # type: ignore[arg-type] # by the caller
+    operation = replace(OPERATIONS[name], **changed)
     return reference_adapter({**OPERATIONS, name: operation}, "changed")
 
 

@@ -225,7 +225,7 @@ def test_every_message_of_a_run_keeps_the_published_schema() -> None:
 def test_a_transcript_is_the_lines_with_who_said_them() -> None:
     lines = [(">", {"type": "reset", "id": 1}), ("<", {"type": "ready", "id": 1})]
 
-    assert format_transcript(lines) == b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n'  # type: ignore[arg-type] # literals
+    assert format_transcript(lines) == b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n'
 
 
 def test_a_state_is_read_part_by_part() -> None:
@@ -236,7 +236,7 @@ def test_a_state_is_read_part_by_part() -> None:
     [front] = session.possible_frontends("f1")
     term = state.encode(state_of(front))
 
-    found = StateReader({"journal"}).decode({**state.encode(state_of(front))})  # type: ignore[dict-item] # an object
+    found = StateReader({"journal"}).decode({**state.encode(state_of(front))})
 
     assert state.decode(term, "state") == state_of(front)
     assert set(found) == set(PARTS) - {"journal"}

@@ -102,7 +102,7 @@ def test_two_brokers_share_a_control_plane_and_stores():
     second.record_fence(roll, *backend.fence(roll), 0)
     with pytest.raises(RequestError, match="produce: sealed 1; it has had no effect") as raised:
         first.produce("t", [B])
-    assert pickle.loads(pickle.dumps(raised.value)).refusal == Sealed(1)  # noqa: S301
+    assert pickle.loads(pickle.dumps(raised.value)).refusal == Sealed(1)  # noqa: S301 - pickled on this line
     first.forget_sealed(ROOT, HEAD, 1)
     first.put_cache(backend.view)
     first.drop_stale_active_segments()

@@ -1,4 +1,5 @@
 """Checks of one's own: `check FILE`, and `malachi_model.check`."""
+# ruff: noqa: ARG001, ARG005 - the names of its parameters say when an invariant is checked
 
 from dataclasses import replace
 from functools import partial
@@ -127,13 +128,13 @@ def same_append(state, frontend, message):
 
 
 def calling(original):
-    return lambda *given: original(*given)  # noqa: PLW0108
+    return lambda *given: original(*given)  # noqa: PLW0108 - the indirect call is what is tested
 
 
 SAME = {
     "module": same_append,
     "itself": store.append,
-    "helper": lambda *given: same_append(*given),  # noqa: PLW0108
+    "helper": lambda *given: same_append(*given),  # noqa: PLW0108 - the indirect call is what is tested
     "closure": calling(store.append),
     "default": lambda *given, original=store.append: original(*given),
     "partial": partial(store.append),
@@ -192,9 +193,9 @@ def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
 @pytest.mark.parametrize(
     ("invariant", "words"),
     [
-        (lambda truth, segment: not truth.calls, "truth.calls is only"),  # noqa: ARG005
-        (lambda truth, call: truth.stores.get("b1") is None, "truth.stores is only"),  # noqa: ARG005
-        (lambda truth, change: all(truth.stores.values()), "truth.stores is only"),  # noqa: ARG005
+        (lambda truth, segment: not truth.calls, "truth.calls is only"),
+        (lambda truth, call: truth.stores.get("b1") is None, "truth.stores is only"),
+        (lambda truth, change: all(truth.stores.values()), "truth.stores is only"),
         (lambda truth, call: all(it.since <= call.since for it in truth.calls.values()), "since"),
     ],
 )
@@ -238,11 +239,11 @@ def short(truth, segment):
     return "it is long" if truth.content(segment).end > 1 else None
 
 
-def unanswered(truth, call):  # noqa: ARG001
+def unanswered(truth, call):
     return "it is answered" if call.result else None
 
 
-def unchanged(truth, change):  # noqa: ARG001
+def unchanged(truth, change):
     return "it has changed"
 
 
@@ -250,7 +251,7 @@ def unlisted(metadata):
     return "it is listed" if metadata.segments else None
 
 
-def headless(metadata, frontend):  # noqa: ARG001
+def headless(metadata, frontend):
     return not frontend.heads
 
 
@@ -286,7 +287,7 @@ def test_a_search_that_shows_nothing_is_undecided():
     assert "never calls heal" in str(unused)
 
 
-def mine(truth, segment):  # noqa: ARG001
+def mine(truth, segment):
     return segment.nope
 
 
@@ -298,7 +299,7 @@ FAILING = {
     r"^mine \(an invariant\) raises AttributeError": ("batch", {"invariants": [mine]}),
     "an invariant. returns 0, and must return str or bool or None": (
         "overtake",
-        {"invariants": [lambda metadata: 0]},  # noqa: ARG005
+        {"invariants": [lambda metadata: 0]},
     ),
     r"^without_span \(the rule store.committed_end\) raises": (
         "batch",

@@ -199,3 +199,11 @@ def test_the_core_works_without_the_other_parts(core, line, code, printed) -> No
 
     assert done.returncode == code, done.stderr
     assert printed in done.stdout + done.stderr
+
+
+def test_each_suppressed_warning_has_its_reason_on_the_same_line():
+    bare = re.compile(r"\b(?:noqa: [A-Z0-9, ]+|type: ignore\[[a-z, -]+\])$", re.MULTILINE)
+    files = [path for folder in FLOORS + DEVELOPMENT for path in (ROOT / folder).rglob("*.py")]
+    ours = [path for path in files if not path.is_relative_to(ROOT / "tests" / "data")]
+
+    assert [path for path in ours if bare.search(path.read_text("utf-8"))] == []

@@ -50,7 +50,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def git(folder, *commands):
     settings = "-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false"
     for each in commands:
-        subprocess.run(["git", *f"{settings} {each}".split()], cwd=folder, check=True)  # noqa: S607
+        subprocess.run(["git", *f"{settings} {each}".split()], cwd=folder, check=True)
 
 
 def shell_steps() -> list[dict]:
@@ -87,7 +87,7 @@ def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path)
     runner = {"GITHUB_ACTION_PATH": str(ROOT), "GITHUB_OUTPUT": str(output)}
 
     subprocess.run(
-        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],
         env=os.environ | runner | variables_of(step, {"artifact": "kept"}, index, total),
         check=True,
     )
@@ -118,7 +118,7 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     }
     for step in shell_steps():
         done = subprocess.run(
-            ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+            ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],
             cwd=source,
             env=environment | variables_of(step, inputs),
             stdout=subprocess.PIPE,
@@ -151,7 +151,7 @@ def last_step(folder, ended=0, script="printf '%s\\n' \"$@\"", **given):
     inputs = {"COMMAND": "conform run", "ARGUMENTS": "", "ACCEPT": ""} | given
     runner = {"RUNNER_TEMP": str(folder), "GITHUB_STEP_SUMMARY": "summary.md"}
     return subprocess.run(
-        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", shell_steps()[-1]["run"]],  # noqa: S607
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", shell_steps()[-1]["run"]],
         cwd=folder,
         env=os.environ | inputs | runner,
         capture_output=True,
@@ -256,10 +256,10 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
     shown = re.findall(r"^```yaml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     for number, text in enumerate(each for each in shown if "runs-on:" in each):
         (workflows / f"shown-{number}.yml").write_text(text, "utf-8")
-    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)  # noqa: S607
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
 
     done = subprocess.run(
-        ["actionlint"],  # noqa: S607
+        ["actionlint"],
         cwd=tmp_path,
         capture_output=True,
         text=True,
@@ -283,7 +283,7 @@ def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> No
     path = f"{programs}{os.pathsep}{os.environ['PATH']}"
     for command in runs:
         subprocess.run(
-            ["bash", "-ec", command.replace("/source", str(sources))],  # noqa: S607
+            ["bash", "-ec", command.replace("/source", str(sources))],
             env=os.environ | {"PATH": path},
             check=True,
         )
@@ -313,7 +313,7 @@ def test_make_check_installs_the_tools_for_development_only_when_tests_need_them
 
     def installed_by(target):
         (tmp_path / "asked").write_text("")
-        subprocess.run(["make", target, f"PYTHON={python}"], cwd=tmp_path, check=True)  # noqa: S607
+        subprocess.run(["make", target, f"PYTHON={python}"], cwd=tmp_path, check=True)
         return re.findall(r"--(\w+) requirements.lock", (tmp_path / "asked").read_text())
 
     found = [installed_by(each) for each in ("check", "check", "test", "check", "test")]

@@ -143,7 +143,7 @@ def selections(called):
     parser.add_argument("--ignore", action="append", default=[])
     for line in (each for each in called if each.startswith("make test")):
         recipe = subprocess.run(
-            ["make", "--dry-run", "--assume-old=.venv/.tools", *line.split(maxsplit=2)[1:]],  # noqa: S607
+            ["make", "--dry-run", "--assume-old=.venv/.tools", *line.split(maxsplit=2)[1:]],
             cwd=ROOT,
             env={"PATH": os.environ["PATH"]},
             capture_output=True,
@@ -201,7 +201,7 @@ def test_the_matrix_of_the_workflow_is_the_list_of_parts(which, ci, tmp_path):
     step = yaml.safe_load(WORKFLOW.read_text("utf-8"))["jobs"]["list"]["steps"][-1]
     variables = os.environ | {"WHICH": which, "GITHUB_OUTPUT": "output"}
 
-    subprocess.run(["bash", "-ec", step["run"]], cwd=tmp_path, env=variables, check=True)  # noqa: S607
+    subprocess.run(["bash", "-ec", step["run"]], cwd=tmp_path, env=variables, check=True)
 
     listed = yaml.safe_load((tmp_path / "output").read_text().removeprefix("parts="))
     assert listed == ci("--list", *which.split()).stdout.split()

@@ -146,7 +146,7 @@ def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path, req
             (clone / name).write_text(text, "utf-8")
         for command, shown in typed(text) if kind == "console" else ():
             done = subprocess.run(
-                ["bash", "-c", command],  # noqa: S607 - the shell of the reader
+                ["bash", "-c", command],
                 cwd=clone,
                 env=environment,
                 stdout=subprocess.PIPE,

@@ -43,7 +43,7 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     found = "python -c 'import malachi_model.spec as each; print(each.__file__)'"
 
     done = subprocess.run(
-        ["bash", "-ec", f"{script}malachi-model check race\n{found}"],  # noqa: S607 - the reader's shell
+        ["bash", "-ec", f"{script}malachi-model check race\n{found}"],
         cwd=tmp_path,
         env=os.environ | offline | {"PYTHONPATH": sysconfig.get_path("purelib")},
         capture_output=True,

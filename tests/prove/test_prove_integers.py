@@ -78,7 +78,7 @@ def test_a_path_is_for_the_integers_that_its_witness_says(sign: str) -> None:
 
     for path in explorer.paths(run):
         numbers = {"one": 0, "other": 0, **path.witness}
-        assert eval(f"2 * one - 3 {sign} other + 1", numbers) is path.outcome  # noqa: S307
+        assert eval(f"2 * one - 3 {sign} other + 1", numbers) is path.outcome  # noqa: S307 - of this test
 
 
 def test_the_largest_of_three_is_found_on_every_path() -> None:

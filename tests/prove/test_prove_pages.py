@@ -106,8 +106,8 @@ def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
     taken = replay_refuted(stage, found, law)
     assert taken.label in {"a page", "a read", "a page of a history"}
     said = counterexample_json(stage, found, law)
-    assert any(str(line).startswith("r0: ") for line in said["before"])  # type: ignore[attr-defined] # lines
-    assert any("answer" in str(line) for line in said["changes"])  # type: ignore[attr-defined] # lines
+    assert any(str(line).startswith("r0: ") for line in said["before"])
+    assert any("answer" in str(line) for line in said["changes"])
 
 
 def asking_too_far(

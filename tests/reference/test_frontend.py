@@ -56,7 +56,7 @@ def test_a_frontend_does_not_open_with_senseless_options(
     options: dict[str, object] = {"brokers": (B1,), **wrong}
 
     with pytest.raises(ValueError, match=option):
-        frontends.open(**options)  # type: ignore[arg-type]
+        frontends.open(**options)
 
 
 # Beside other frontends.

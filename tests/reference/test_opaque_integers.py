@@ -30,7 +30,7 @@ class Opaque:
 
     number: int
 
-    __hash__ = None  # type: ignore[assignment]
+    __hash__ = None
 
     def __add__(self, other: Opaque | int) -> Opaque:
         return Opaque(self.number + plain(other))

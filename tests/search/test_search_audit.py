@@ -290,7 +290,7 @@ def answering(answer: object, left: int) -> object:
     ids=["values", "none", "iterator", "tuple"],
 )
 def test_an_answer_of_the_wrong_shape_is_told(answer: object, golden) -> None:
-    model = with_rule(partial(answering, answer))  # type: ignore[arg-type] # on purpose
+    model = with_rule(partial(answering, answer))
 
     assert ("wrong shape", "step s") in complaints(model)
     golden("check", texts(model))
@@ -311,7 +311,7 @@ def failing(*_values: object) -> bool:
 
 def silent(*_values: object) -> bool:
     """Answer neither yes nor no."""
-    return None  # type: ignore[return-value] # its point
+    return None
 
 
 def judged(holds: Callable[..., bool]) -> dict[str, dict[str, Any]]:

@@ -33,7 +33,7 @@ def options(folder: Path | None, **changes: object) -> Options:
     basis = Options(
         engine="compiled", plain_states=2_500, checkpoint=folder, checkpoint_seconds=0.0
     )
-    return replace(basis, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(basis, **changes)
 
 
 def counts(report: Report) -> tuple[int, int, int]:
@@ -289,7 +289,7 @@ def interrupting(check: object) -> object:
     finish = Compiled._finish_round  # noqa: SLF001 - where an interrupt hurts most
 
     def method(self: Compiled) -> None:
-        check()  # type: ignore[operator] # a function
+        check()
         finish(self)
 
     return method
@@ -302,7 +302,7 @@ def add(step: int, value: int) -> int:
 
 def test_a_hash_of_rules_tells_constants_closures_and_arguments_apart() -> None:
     def model(limit: int, holds: object) -> Model:
-        return counters(3, laws=(replace(below(limit), holds=holds),))  # type: ignore[arg-type] # any
+        return counters(3, laws=(replace(below(limit), holds=holds),))
 
     hashes = [
         rules_hash(each)

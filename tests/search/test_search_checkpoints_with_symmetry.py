@@ -23,7 +23,7 @@ OPTIONS = Options(engine="compiled", plain_states=100, checkpoint_seconds=0.0, s
 
 def kept(folder: Path, **changes: object) -> Options:
     """Answer options that keep a checkpoint before every round."""
-    return replace(OPTIONS, checkpoint=folder, resume=True, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(OPTIONS, checkpoint=folder, resume=True, **changes)
 
 
 def timeless(report: Report) -> Report:

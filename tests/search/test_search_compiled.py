@@ -28,13 +28,13 @@ PLAIN = Options(engine="plain")
 def compiled(workers: int = 2, **changes: object) -> Options:
     """Answer options that go over to machine code as early as can be."""
     options = Options(engine="compiled", workers=workers, plain_states=20)
-    return replace(options, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(options, **changes)
 
 
 def same(left: Report, right: Report) -> bool:
     """Answer whether two searches found the same."""
     keep = {"seconds": 0.0, "engine": ""}
-    return replace(left, **keep) == replace(right, **keep)  # type: ignore[arg-type] # as above
+    return replace(left, **keep) == replace(right, **keep)
 
 
 def test_a_goal_that_takes_too_many_questions_is_counted_for_some_layers(

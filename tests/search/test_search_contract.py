@@ -120,7 +120,7 @@ BROKEN: dict[str, tuple[Model, str]] = {
         "the accepting states: the model has no part 'middle'",
     ),
     "a kind of progress": (
-        counters(progress=(replace(COMES, kind="likely"),)),  # type: ignore[arg-type] # on purpose
+        counters(progress=(replace(COMES, kind="likely"),)),
         "progress goal p: its kind is 'likely', not possible or inevitable",
     ),
     "no parts": (
@@ -195,12 +195,12 @@ def with_rule(rule: Callable[..., Sequence[Outcome]]) -> Model:
 
 def bare(_left: int) -> list[Outcome]:
     """Answer an outcome whose value is in no tuple."""
-    return [Outcome("bare", 5)]  # type: ignore[arg-type] # on purpose
+    return [Outcome("bare", 5)]
 
 
 def listed(_left: int) -> list[Outcome]:
     """Answer an outcome whose values stand in a list."""
-    return [Outcome("listed", [5])]  # type: ignore[arg-type] # on purpose
+    return [Outcome("listed", [5])]
 
 
 def unhashed(_left: int) -> list[Outcome]:
@@ -236,7 +236,7 @@ RAW: dict[str, tuple[Model, str, str]] = {
         "the invariant l",
         "raises SystemExit: 3",
     ),
-    "a rule": (with_rule(leaving), "step s", "raises SystemExit: 3"),  # type: ignore[arg-type] # on purpose
+    "a rule": (with_rule(leaving), "step s", "raises SystemExit: 3"),
     "a step invariant": (
         counters(step_laws=(replace(STEP_LAW, holds=leaving),)),
         "the step invariant l",

@@ -34,7 +34,7 @@ def test_no_two_parts_share_a_bit_and_the_highest_bit_is_nobodys(counts: list[in
 @given(COUNTS, st.randoms(use_true_random=False))
 def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.DataObject) -> None:
     layout = layout_for(counts)
-    ids = tuple(random.randrange(count) for count in counts)  # type: ignore[attr-defined] # a Random
+    ids = tuple(random.randrange(count) for count in counts)
     parts = range(len(counts))
 
     row = layout.pack_state(ids)

@@ -142,7 +142,7 @@ def short_rule(_left: int) -> list[Outcome]:
 
 def list_rule(_left: int) -> list[Outcome]:
     """Answer a value that cannot be hashed."""
-    return [Outcome("a list", ([],))]  # type: ignore[arg-type] # what the test is about
+    return [Outcome("a list", ([],))]
 
 
 @pytest.mark.parametrize(

@@ -284,7 +284,7 @@ def random_model(seed: int) -> Model:
             f"{kind} {is_owed}",
             "T-2",
             "It comes.",
-            kind,  # type: ignore[arg-type] # one of the two kinds
+            kind,
             ("at",),
             goals.__contains__,
             due.__contains__ if is_owed else None,

@@ -65,7 +65,7 @@ def trio(most: int = 3, **changes: object) -> Model:
         steps=tuple(Step(f"{name} up", "up", (name,), (name,), up) for name in names),
         symmetries=(exchange("a", "b"), exchange("b", "c")),
     )
-    return replace(model, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(model, **changes)
 
 
 @pytest.mark.slow
@@ -161,7 +161,7 @@ def painted(count: int = 3, **changes: object) -> Model:
         laws=(Law("apart", "T-1", "Apart.", ("a",), lambda a: a is None or a in PAINTS),),
         symmetries=(colours("red", "blue"), colours("blue", "green")),
     )
-    return replace(model, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(model, **changes)
 
 
 PAINTS = ("red", "blue", "green")

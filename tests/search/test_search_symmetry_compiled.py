@@ -26,13 +26,13 @@ PLAIN = Options(engine="plain", symmetry=True)
 def compiled(workers: int = 2, **changes: object) -> Options:
     """Answer options that go over to machine code as early as can be."""
     options = Options(engine="compiled", symmetry=True, workers=workers, plain_states=5)
-    return replace(options, **changes)  # type: ignore[arg-type] # fields are named by the test
+    return replace(options, **changes)
 
 
 def same(left: Report, right: Report) -> bool:
     """Answer whether two searches found the same."""
     keep = {"seconds": 0.0, "engine": ""}
-    return replace(left, **keep) == replace(right, **keep)  # type: ignore[arg-type] # as above
+    return replace(left, **keep) == replace(right, **keep)
 
 
 def far(first: int, second: int) -> bool:

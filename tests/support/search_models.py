@@ -24,7 +24,7 @@ def counters(most: int = 3, **changes: object) -> Model:
             Step("swap", "swap", ("left", "right"), ("left", "right"), _swap),
         ),
     }
-    return Model(**{**fields, **changes})  # type: ignore[arg-type] # fields are named by the test
+    return Model(**{**fields, **changes})
 
 
 def below(limit: int) -> Law:
@@ -47,7 +47,7 @@ def line(most: int = 2, *, hasty: str = "", **changes: object) -> Model:
         "steps": tuple(step for name in NAMES for step in _guest(name, most, name == hasty)),
         "symmetries": (changing_places("a", "b"), changing_places("b", "c")),
     }
-    return Model(**{**fields, **changes})  # type: ignore[arg-type] # fields are named by the test
+    return Model(**{**fields, **changes})
 
 
 def _guest(name: str, most: int, is_hasty: bool) -> tuple[Step, Step]:

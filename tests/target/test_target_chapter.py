@@ -112,7 +112,7 @@ def test_each_message_is_named_in_a_clause():
 def test_the_printed_hash_is_the_portable_hash():
     """[PLC-21] People port the chapter's function, and test their port on its table."""
     printed = {}
-    exec(re.search(r"(?s)```python\n(.*?)```", page("target/values"))[1], printed)  # noqa: S102
+    exec(re.search(r"(?s)```python\n(.*?)```", page("target/values"))[1], printed)  # noqa: S102 - our own chapter's code
     keys = [bytes(range(256 - length, 256)) for length in range(40)]
     special = {"missing": None, "empty": b""}
     examples = {special.get(key, key.strip("`").encode()): int(it) for key, it in table("key")}

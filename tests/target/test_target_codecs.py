@@ -35,7 +35,7 @@ KINDS = [
 UNION_OF = {each: union for union in codecs.UNIONS for each in alternatives(union)}
 
 
-def draw(dice, kind):  # noqa: C901, PLR0911
+def draw(dice, kind):  # noqa: C901, PLR0911 - one case for each kind of type
     """Draw any value of a type."""
     origin, args = get_origin(kind), get_args(kind)
     some = range(dice.choice((0, 1, 1, 2)))

@@ -127,7 +127,7 @@ def test_a_defect_opens_at_its_breach_and_can_be_compared_with_the_true_roles():
     assert screen.sides[0].violations[0].clause == "TGT-8"
     assert screen.sides[1].notes[0].startswith(f"Under these rules, step {screen.at} cannot")
     assert screen.sides[1].violations == []
-    assert "Append p1.1" in "".join(fromstring(screen.diagram).itertext())  # noqa: S314
+    assert "Append p1.1" in "".join(fromstring(screen.diagram).itertext())  # noqa: S314 - our own picture
 
     swapped = ask(screen.link, swap=True)
 

@@ -72,6 +72,6 @@ def test_the_explorer_offers_each_fault_of_a_node():
     stage.produce("a")
     stage.do(Stop("f1"))
 
-    offered = (*target_walk._faults(stage), *target_walk._timers(stage))  # noqa: SLF001
+    offered = (*target_walk._faults(stage), *target_walk._timers(stage))  # noqa: SLF001 - the choices, without a whole screen
 
     assert {*map(type, offered)} >= {*get_args(Fault)}

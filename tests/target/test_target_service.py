@@ -234,7 +234,7 @@ def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segmen
 @pytest.mark.slow
 @sample_and_sweep("count", 100, 2_000)
 def test_the_reference_answers_each_request_within_its_round(count, monkeypatch):
-    demand = Service._demand_success  # noqa: SLF001
+    demand = Service._demand_success  # noqa: SLF001 - the test wraps it
 
     def noting(service, request, *others, **named):
         call = service.truth.calls[request]

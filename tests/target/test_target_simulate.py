@@ -189,5 +189,5 @@ def test_the_tally_of_a_batch_is_cached(tmp_path, monkeypatch, capsys):
         ((_, played),) = searches.run_all([], 1, [sample])
 
         assert capsys.readouterr().err == ""
-        assert searches._cached_tally(sample) == played  # noqa: SLF001
-        assert searches._cached_tally(replace(sample, target=None)) is None  # noqa: SLF001
+        assert searches._cached_tally(sample) == played  # noqa: SLF001 - reads the cache without playing
+        assert searches._cached_tally(replace(sample, target=None)) is None  # noqa: SLF001 - reads the cache without playing

@@ -119,7 +119,7 @@ def test_a_diagram_has_a_lane_for_each_node_that_takes_part():
 def test_a_name_stays_text_in_a_diagram():
     player = asked(Describe("<b>\x1b"))
 
-    picture = fromstring(sequence_svg(diagram_of_run(LAYOUT, player.played), "a run", []))  # noqa: S314
+    picture = fromstring(sequence_svg(diagram_of_run(LAYOUT, player.played), "a run", []))  # noqa: S314 - our own picture
 
     assert r"describe <b>\x1b" in "".join(picture.itertext())
     assert "no_such_topic" in "".join(picture.itertext())

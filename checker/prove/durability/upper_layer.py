@@ -242,7 +242,7 @@ def _topic_is_created(world: World, *_: object) -> Taken:
 
     def unopened_segment(range_seq: int, seq: int) -> Past:
         it: Any = world.segment(range_seq, seq)
-        return it._replace(entry=it.entry._replace(is_listed=False), **never)  # type: ignore[no-any-return]
+        return it._replace(entry=it.entry._replace(is_listed=False), **never)  # type: ignore[no-any-return] # its fields are symbolic
 
     def new_block(seq: int) -> Block:
         return Block(seq, equal(seq, root.seq), False, root.low, root.high, lambda _: False)
@@ -341,7 +341,7 @@ def _with_segment(world: World, new: Past) -> World:
 
 def _any_entry(prefix: str, *names: int) -> Entry:
     flags = (smt_call(prefix + each, *names) for each in ("is_listed", "is_sealed"))
-    return Entry(*names, *flags, *(integer_of(prefix + each, *names) for each in ("start", "end")))  # type: ignore[arg-type]
+    return Entry(*names, *flags, *(integer_of(prefix + each, *names) for each in ("start", "end")))  # type: ignore[arg-type] # mypy cannot count unpacked arguments
 
 
 def _any_segment(*names: int) -> Past:

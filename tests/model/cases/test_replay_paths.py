@@ -89,7 +89,7 @@ def test_one_path_is_no_list_of_letters() -> None:
 @pytest.mark.parametrize("what", [b"a.jsonl", None, 7, [None], [b"a.jsonl"], ["a", 7]])
 def test_what_is_no_path_is_a_type_error(what: object, golden) -> None:
     with golden.raises("replay", TypeError):
-        replay_paths(what)  # type: ignore[arg-type] # that is the point
+        replay_paths(what)
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
 
     def interrupted(*args: object) -> object:
         for real in turns:
-            return real(*args)  # type: ignore[arg-type] # passed on
+            return real(*args)
         raise KeyboardInterrupt
 
     monkeypatch.setattr(replaying, "replay_call", interrupted)

@@ -117,7 +117,7 @@ def test_the_two_refusals_named_sealed_are_told_apart() -> None:
 def test_what_happens_to_topics_on_their_way_is_not_in_the_format() -> None:
     for term in (["extract_topic", "t"], ["insert_topic", "t", {}]):
         with pytest.raises(MalformedError, match="wrong arguments"):
-            COMMAND.decode(term, "it")  # type: ignore[arg-type]
+            COMMAND.decode(term, "it")
 
 
 def test_the_last_of_two_positions_in_a_range_counts() -> None:

@@ -95,7 +95,7 @@ def small(name: str) -> Finding:
 
 def with_remedy(finding: Finding, **changed: object) -> Finding:
     """The same with something else in its remedy."""
-    remedy = replace(remedy_of(finding), **changed)  # type: ignore[arg-type] # any of its fields
+    remedy = replace(remedy_of(finding), **changed)
     return replace(finding, remedy=remedy)
 
 

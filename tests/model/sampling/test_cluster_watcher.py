@@ -104,7 +104,7 @@ def test_a_step_with_another_result_is_shown(file, now, before, said):
 def test_a_refactoring_is_not_blamed_for_an_unlisted_harm_of_a_hole(refactoring, monkeypatch):
     monkeypatch.setattr(Tolerance, "hole_of", lambda *_: None)
     watcher = DOCUMENTED.watcher(refactoring)
-    harmed = next(it for it in map(Trial, range(60)) if watcher._play(it).broken)  # noqa: SLF001
+    harmed = next(it for it in map(Trial, range(60)) if watcher._play(it).broken)  # noqa: SLF001 - the run before blame is assigned
 
     assert not watcher.watch(harmed).is_broken
 

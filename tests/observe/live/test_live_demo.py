@@ -132,7 +132,7 @@ def action(tmp_path_factory):
         "GITHUB_STEP_SUMMARY": str(folder / "malachi-reports" / "summary.md"),
     }
     done = subprocess.run(
-        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],
         env=os.environ | given,
         cwd=folder,
         capture_output=True,
@@ -231,4 +231,4 @@ def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_she
 
     assert [each.name for each in faults] == names
     for action in (one for each in faults for one in (each.do, each.undo) if one):
-        subprocess.run(["sh", "-n", "-c", action.args[0]], check=True)  # noqa: S607
+        subprocess.run(["sh", "-n", "-c", action.args[0]], check=True)

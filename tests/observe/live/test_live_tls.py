@@ -27,7 +27,7 @@ def made(tmp_path_factory):
     folder = tmp_path_factory.mktemp("certificates")
 
     def openssl(words):
-        subprocess.run(["openssl", *words.split()], cwd=folder, check=True, capture_output=True)  # noqa: S607
+        subprocess.run(["openssl", *words.split()], cwd=folder, check=True, capture_output=True)
 
     for name, issuer, extension, days in (
         ("root", None, CA, 2),

@@ -215,7 +215,7 @@ def test_the_sidebar_has_each_page_once_and_keeps_the_target_apart_from_malachi(
 def test_the_workflow_passes_actionlint_and_uploads_the_folder_that_it_builds():
     workflow = ROOT / ".github" / "workflows" / "site.yml"
 
-    done = subprocess.run(["actionlint", workflow], capture_output=True, text=True, check=False)  # noqa: S607
+    done = subprocess.run(["actionlint", workflow], capture_output=True, text=True, check=False)
 
     assert (done.returncode, done.stdout) == (0, "")
     *_, build, upload = yaml.safe_load(workflow.read_text())["jobs"]["build"]["steps"]
