@@ -38,13 +38,10 @@ class Branch(NamedTuple):
     """A function, a case, a loop's body, or one outcome of a condition."""
 
     name: str
+    function: str
+    """The function that it is in, such as `target.store.locate`."""
     path: str
     line: int
-
-    @property
-    def function(self) -> str:
-        """The function that it is in."""
-        return self.name.partition(": ")[0]
 
     @property
     def complaint(self) -> str:
@@ -104,13 +101,14 @@ def _probed(module: ModuleType, *, has_edits: bool) -> _File:
 
     def label(function: str, node: ast.FunctionDef) -> Labels:
         labels, counts = {}, Counter[str]()
+        full_name = definition_name(path, function)
         for branch in branches_in(node):
             if branch.kind in _EVENTS:
                 event = _EVENTS[branch.kind].format(branch.code)
-                name = f"{definition_name(path, function)}: {event}"
+                name = f"{full_name}: {event}"
                 counts[name] += 1
                 labels[branch.number] = name if counts[name] == 1 else f"{name} ({counts[name]})"
-                branches.append(Branch(labels[branch.number], path, branch.line))
+                branches.append(Branch(labels[branch.number], full_name, path, branch.line))
         if has_edits:
             for number, probe in edited_probes_in(path, function).items():
                 # A branch has only one probe, so an edited one keeps the name that it has already.

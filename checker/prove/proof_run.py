@@ -207,16 +207,19 @@ def prove_in_parallel(
     jobs: int,
     done: Done,
     module: str = __name__,
+    details: Mapping[str, Plain] | None = None,
 ) -> None:
     """Prove the named obligations in `jobs` processes, and pass each result to `done`.
 
-    Each process runs the `main` of `module`. Raises RuleError if a rule misbehaves.
+    Each process runs the `main` of `module`. If a name alone does not say what to do, `details`
+    has the rest under that name. Raises RuleError if a rule misbehaves.
     """
     waiting = deque(names)
     results: SimpleQueue[Plain] = SimpleQueue()
     left = len(waiting)
     workers = [
-        ProverThread(waiting, asked, defect, results, module) for _ in range(min(jobs, left))
+        ProverThread(waiting, asked, defect, results, module, details)
+        for _ in range(min(jobs, left))
     ]
     try:
         for worker in workers:
@@ -245,6 +248,7 @@ class ProverThread(Thread):
         defect: str | None,
         results: "SimpleQueue[Plain]",
         module: str = __name__,
+        details: Mapping[str, Plain] | None = None,
     ) -> None:
         super().__init__(daemon=True)
         self.waiting = waiting
@@ -252,6 +256,7 @@ class ProverThread(Thread):
         self.defect = defect
         self.results = results
         self.module = module
+        self.details = dict(details or {})
         self.process: subprocess.Popen[str] | None = None
 
     def run(self) -> None:
@@ -313,7 +318,9 @@ class ProverThread(Thread):
 
     def command(self) -> list[str]:
         """Return the command that starts a prover process; its last argument holds the settings."""
-        given = json.dumps({"asked": self.asked.as_plain(), "defect": self.defect})
+        given = json.dumps(
+            {"asked": self.asked.as_plain(), "defect": self.defect, "details": self.details}
+        )
         # Not what stands in the current folder: -P keeps it off the path.
         return [sys.executable, "-P", "-c", f"from {self.module} import main; main()", given]
 

@@ -13,6 +13,7 @@ from malachi_model.checker.prove.target.guards import (
 )
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.obligations import obligations
+from malachi_model.checker.prove.target.sampling import Sample, names_of
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import counted
 
@@ -39,17 +40,20 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     """Prove what has been touched since the last recorded proof, up to a refutation or a limit."""
     last = LastProof()
     names = last.touched(obligations())
-    tasks = list(dict.fromkeys([*(last.running(names) or names), *last.samples(names), *names]))
+    samples = last.samples(names)
+    # All that runs edited code comes first, since a counterexample ends the proof.
+    first = last.running(names) or names
+    tasks: list[str | Sample] = [*first, *samples, *(name for name in names if name not in first)]
     try:
         done = target.prove_until_refuted(tasks, ProofSetup(timeout=limit), None, jobs, limit)
     except RuleError as error:
         return ProofNews("unknown", [f"The proof is undecided: {error}"], [], names)
-    results = target.without_quiet_samples(done)
+    results = target.without_quiet_samples(done, samples)
     refuted: dict[str, Any] = {
         result["step"]: law for result in results for law in result["laws"] if law["refuted"]
     }
     held = [it["step"] for it in results if not it["unknown"] and it["step"] not in refuted]
-    left = [name for name in tasks if all(result["step"] != name for result in done)]
+    left = [name for name in names_of(tasks) if all(result["step"] != name for result in done)]
     for name, law in refuted.items():
         condition = law["refuted"]["label"].removeprefix(f"{name}: ")
         lines = [

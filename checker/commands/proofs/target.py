@@ -33,7 +33,7 @@ from malachi_model.checker.prove.target.narrowing import (
     narrowings,
 )
 from malachi_model.checker.prove.target.obligations import ROLES, obligations
-from malachi_model.checker.prove.target.sampling import sample_named
+from malachi_model.checker.prove.target.sampling import Sample, names_of
 from malachi_model.checker.report.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
@@ -135,8 +135,9 @@ def prove_target(
 
     # All that runs edited code comes first, since a counterexample ends the proof.
     first = last.running(names) or names
-    _expect(names + samples)
-    results = without_quiet_samples(prove_until_refuted(first + samples, asked, defect, jobs))
+    _expect(names + names_of(samples))
+    done = prove_until_refuted([*first, *samples], asked, defect, jobs)
+    results = without_quiet_samples(done, samples)
     rest = [name for name in names if name not in first]
     if rest and not _is_refuted(results):
         if (unsure or _is_undecided(results)) and _is_refuted(try_runs()):
@@ -179,11 +180,10 @@ def _is_undecided(results: Iterable[Any]) -> bool:
     return any(result["unknown"] for result in results)
 
 
-def without_quiet_samples(results: Iterable[Any]) -> list[Any]:
+def without_quiet_samples(results: Iterable[Any], samples: Iterable[Sample]) -> list[Any]:
     """Drop the results of the samples that have found nothing, since they prove nothing."""
-    return [
-        it for it in results if not sample_named(it["step"]) or it["unknown"] or _is_refuted([it])
-    ]
+    sampled = names_of(samples)
+    return [it for it in results if it["step"] not in sampled or it["unknown"] or _is_refuted([it])]
 
 
 def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
@@ -251,9 +251,15 @@ def _expect(names: Sequence[str]) -> None:
 
 
 def prove_until_refuted(
-    names: list[str], asked: ProofSetup, defect: str | None, jobs: int, limit: float = math.inf
+    tasks: Sequence[str | Sample],
+    asked: ProofSetup,
+    defect: str | None,
+    jobs: int,
+    limit: float = math.inf,
 ) -> list[Any]:
-    """Return the results of obligations, until one is refuted or they took `limit` CPU seconds."""
+    """Return the results of the tasks, until one is refuted or they took `limit` CPU seconds."""
+    names = names_of(tasks)
+    details = {task.name: task._asdict() for task in tasks if isinstance(task, Sample)}
     results: dict[str, Any] = {}
     _expect(names)
     with METER.running(f"0 of {len(names)} obligations"), suppress(_EndError):
@@ -266,7 +272,9 @@ def prove_until_refuted(
             if is_late or any(law["refuted"] for law in result["laws"]):
                 raise _EndError
 
-        proof_run.prove_in_parallel(names, asked, defect, jobs, note_result, worker.__name__)
+        proof_run.prove_in_parallel(
+            names, asked, defect, jobs, note_result, worker.__name__, details
+        )
     return [results[name] for name in names if name in results]
 
 

@@ -222,12 +222,11 @@ class LastProof:
         known = [name for name in self.calls if name in obligations]
         return list(dict.fromkeys(self.running(obligations) + (known if self._touches_all else [])))
 
-    def samples(self, obligations: Collection[str]) -> list[str]:
+    def samples(self, obligations: Collection[str]) -> list[Sample]:
         """Share the budget of sampled paths among the obligations that an edit affects.
 
-        Returns one task for a worker process per obligation, the largest weight first. A task is a
-        text such as "a store gets Read (wider bounds, 300 draws)". There are none without a record,
-        or if only the prover has changed.
+        Returns one sample per obligation, the largest weight first. There are none without a
+        record, or if only the prover has changed.
         """
         if not self.calls or self.edited <= {PROVER}:
             return []
@@ -243,7 +242,7 @@ class LastProof:
             return []
         paths_per_weight = SAMPLED_PATHS / sum(weights.values())
         return [
-            Sample(name, min(ceil(paths_per_weight * weights[name]), MOST_TIMES * paths[name])).name
+            Sample(name, min(ceil(paths_per_weight * weights[name]), MOST_TIMES * paths[name]))
             for name in sorted(paths, key=lambda name: -weights[name])
         ]
 

@@ -13,13 +13,15 @@ redraw the rest. A choice whose change tends to lose the edited branches is redr
 The random generator has a fixed seed, so a result can be reproduced.
 """
 
-import re
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from random import Random
 from typing import NamedTuple
 
+from malachi_model.checker.prove.branches import branches_of
 from malachi_model.checker.prove.integers import Atom
+from malachi_model.checker.prove.target.constants import modules_in
+from malachi_model.reference import target
 
 Choices = dict[str | Atom, int]
 """The option that a path has taken at each named choice, and at each comparison."""
@@ -50,14 +52,13 @@ class Sample(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The line of text by which a worker process is asked for this sample."""
+        """Its name in a report, which differs from that of the obligation's proof."""
         return f"{self.obligation} (wider bounds, {self.paths} draws)"
 
 
-def sample_named(name: str) -> Sample | None:
-    """Return the sample that has this `Sample.name`, or None if no sample has that name."""
-    found = re.fullmatch(r"(.*) \(wider bounds, (\d+) draws\)", name)
-    return None if found is None else Sample(found[1], int(found[2]))
+def names_of(tasks: Iterable[str | Sample]) -> list[str]:
+    """Return the name of each task. A task is a sample, or the name of an obligation to prove."""
+    return [task.name if isinstance(task, Sample) else task for task in tasks]
 
 
 class _Path(NamedTuple):
@@ -100,7 +101,10 @@ class Sampler:
 
     def __init__(self, paths: float, edited: Collection[str] = ()) -> None:
         """`paths` is the budget, and `edited` names functions, as in "target.store.append"."""
-        self._budget, self._edited = paths, edited
+        self._budget = paths
+        self._edited_branches = {
+            branch.name for branch in branches_of(modules_in(target)) if branch.function in edited
+        }
         self._dice = Random(0)  # noqa: S311 - it has to repeat
         self._by_edit_and_condition = _Pool()
         """The feature is a branch of an edited function, with a condition that the path claims."""
@@ -147,10 +151,9 @@ class Sampler:
     ) -> None:
         """Learn which branches the current path has taken, and which conditions it has claimed.
 
-        A branch is named like "target.store.append: `is_full` is true", after its function.
         `is_possible` asks the solver whether any state can take the path.
         """
-        edited = sorted(it for it in branches if it.partition(": ")[0] in self._edited)
+        edited = sorted(self._edited_branches.intersection(branches))
         features: list[tuple[_Pool, Hashable]] = [
             (self._by_any_branch, branch) for branch in sorted(branches)
         ]

@@ -1,7 +1,7 @@
 """A process that proves the obligations named on its standard input, for `proof_run`.
 
 The first command-line argument has the options as JSON. Each input line names an obligation, a
-sample with wider bounds, or the large runs.
+sample with wider bounds, or the large runs. The options' `details` have the fields of each sample.
 """
 
 import json
@@ -18,7 +18,7 @@ from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.proof import prove_obligation
-from malachi_model.checker.prove.target.sampling import Sampler, sample_named
+from malachi_model.checker.prove.target.sampling import Sample, Sampler
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 
@@ -35,6 +35,7 @@ def main() -> None:
     defect = target_defect_named(given["defect"]) if given["defect"] else None
     bounds, folder = Bounds(asked["replicas"], asked["segments"]), asked["scripts"]
     roles = defect.roles if defect else Roles()
+    samples = {name: Sample(**fields) for name, fields in given["details"].items()}
     last_proof = cache(LastProof)  # it is read once, and only if a sample needs it
     for name in map(str.strip, sys.stdin):
         # With `--smtlib`, each query to the solver is also written to a file.
@@ -42,7 +43,7 @@ def main() -> None:
         try:
             if name == LARGE_RUNS:
                 result = refute_by_runs(asked["timeout"], roles)
-            elif sample := sample_named(name):
+            elif sample := samples.get(name):
                 sampler = Sampler(sample.paths, last_proof().edited)
                 result = prove_obligation(
                     sample.obligation, bounds, asked["timeout"], hear, roles, sampler
