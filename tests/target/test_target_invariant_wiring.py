@@ -1,0 +1,55 @@
+"""Two ways in which a new invariant could hold without checking anything."""
+
+import pytest
+
+from malachi_model.checker.library.withheld import guarded
+from malachi_model.checker.model.network.invariants import judge
+from malachi_model.checker.model.network.invariants.listing_invariants import Change
+from malachi_model.checker.model.network.invariants.truth import Call
+from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.reference.target.values import Segment
+
+pytestmark = pytest.mark.slow
+RUNS = 60
+
+
+@pytest.fixture
+def called(monkeypatch):
+    """The invariants that runs have called. Those of a search get only what a search gives them."""
+    found = set()
+    breaches_of = judge.breaches_of
+
+    def as_in_a_search(invariants, truth, subject):
+        found.update(invariants)
+        is_searched = isinstance(subject, Segment | Change | Call)
+        return breaches_of(invariants, guarded(truth, subject) if is_searched else truth, subject)
+
+    monkeypatch.setattr(judge, "breaches_of", as_in_a_search)
+    return found
+
+
+def test_each_safety_invariant_is_called_and_reads_nothing_that_a_search_leaves_out(called):
+    for seed in range(RUNS):
+        assert not play_seed(seed).broken
+
+    assert called == set(judge.SAFETY_INVARIANTS)
+
+
+@pytest.mark.usefixtures("called")
+@pytest.mark.parametrize(
+    ("kind", "field"),
+    [
+        ("COPY_INVARIANTS", "calls"),
+        ("LISTING_INVARIANTS", "stores"),
+        ("ANSWER_INVARIANTS", "stores"),
+    ],
+)
+def test_an_invariant_that_reads_what_a_search_leaves_out_is_noticed(monkeypatch, kind, field):
+    def reads_too_much(truth, _subject):
+        list(getattr(truth, field))
+
+    monkeypatch.setattr(judge, kind, (reads_too_much,))
+
+    with pytest.raises(ModelError, match=f"truth.{field} is only for"):
+        list(map(play_seed, range(RUNS)))
