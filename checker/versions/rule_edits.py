@@ -106,7 +106,11 @@ class _Version:
 
 
 def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
-    """Return the full names of all that the modules with a prefix may use, directly or not."""
+    """Return the full names of all that the modules with a prefix may use, directly or not.
+
+    The result includes those of their own definitions that use something. The prover asks this to
+    learn which code outside the target's folder its proof depends on.
+    """
     edges = list(_Version(sources).dependencies())
     found = {user for user, _ in edges if user.startswith(prefix)}
     while more := {used for user, used in edges if user in found} - found:

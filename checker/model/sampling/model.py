@@ -31,15 +31,23 @@ _CACHE_IGNORES = ("unexcused_in",)  # the verdict of a single run is never cache
 
 
 def model_of_run(name: str, script: Script, rules: Rules, tolerance: Tolerance) -> Model:
-    """Return the model of one fixed run, with every invariant that a random run checks."""
-    stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
+    """Return the model of one fixed run, with every invariant that a random run checks.
+
+    `rules` are the protocol's functions, with the repairs that are switched on. `tolerance` pairs
+    each known bug (*hole*) with the invariants that a run may violate once it has hit that bug.
+    """
+    known_bugs = frozenset(bug for bug, _invariants in tolerance.holes)
+    stepper = Stepper(replace(script.setup, holes=known_bugs), rules)
     space = OrderedSpace(script, stepper)
-    # A known bug must not excuse a violation that an edit has caused.
+    # If the user has edited the rules, a known bug must not excuse what that edit has caused.
+    # `unexcused` names the invariants for which this run would get such a wrong excuse.
     unexcused = unexcused_in(script, rules, tolerance)
     space.add_verdicts(partial(rule_verdicts, script, rules, unexcused))
     tolerance = tolerance.not_tolerating(unexcused)
-    others = {name: all_invariants()[name] for name in sorted(laws_in_force(rules.repairs))}
-    return cluster_model(name, space, space.steps, script.in_words(0), tolerance, others)
+    # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
+    of_rules = {name: all_invariants()[name] for name in sorted(laws_in_force(rules.repairs))}
+    bounds = script.in_words(faults=0)  # the search adds no fault to those in the steps
+    return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)
 
 
 def impossible_steps(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:

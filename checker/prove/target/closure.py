@@ -58,6 +58,9 @@ def a_view_was_once_true(history: History, view: Topic) -> Formula:
 def a_view_shows_what_was_requested(true_topics: Sequence[Topic], view: Topic) -> Formula:
     """[TGT-21] A view has the ranges, the policy and the version that its vnode once had.
 
+    A topic's `metadata` holds its ranges and its policy, which are what operators have requested.
+    Of its `logs`, only the keys are compared, because `a_view_was_once_true` checks the segments.
+
     `true_topics` are the topics that the step got as input, or that a vnode has validly changed.
     The view must match one of them, or be the empty view of a topic that never existed.
     """
@@ -68,6 +71,7 @@ def a_view_shows_what_was_requested(true_topics: Sequence[Topic], view: Topic) -
         is_empty and equal(view.version, 0),
         *(
             equal(view.version, topic.version)
+            # The list is copied, because it grows whenever a lazy input topic is first read.
             for topic in tuple(true_topics)
             if topic.name == view.name
             if is_kept(topic, view, "metadata") or topic.metadata == view.metadata
@@ -114,7 +118,7 @@ def _member(hint: Hint, kind: type) -> Hint:
     """Return the member of the union `hint` to which values of the class `kind` belong, or None.
 
     For example, `tuple[int, ...] | None` and `tuple` give `tuple[int, ...]`. A type that is no
-    union counts as a union with one member.
+    union counts as a union with one member, and a `NewType` as its underlying type.
     """
     for member in alternatives(hint):
         if isinstance(member, NewType):

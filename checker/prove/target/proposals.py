@@ -57,10 +57,14 @@ def any_proposals(scene: Scene, kind: type) -> Map[RangeId, Proposal]:
 
 @makes(Proposal)
 def _proposal(scene: Scene, name: str) -> Proposal:
-    """Return any proposal, or in most cases one with one waiter that lacks only b1's reply."""
+    """Return any proposal, if this case of the proof varies proposals.
+
+    The other cases get one with a single waiter, which lacks only b1's reply for a majority.
+    """
     is_any = Varies.PROPOSALS in scene.case.varies
 
     def waiting() -> Waiting:
+        """Return the requests that wait for the proposed segment, each with its frontend."""
         found: Waiting
         if is_any:
             found = any_of_type(scene, Waiting, f"{name}.waiting")

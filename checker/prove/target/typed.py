@@ -137,7 +137,8 @@ def build(
     Unknowns with one name are the same unknown. So if `renamed` gives a field another name, it
     equals the value of that name elsewhere, as when a reply is about the segment under proof.
 
-    Making a field may fork the path, so that is put off until a step first reads the field.
+    Making a field may fork the path, so that is put off until a step first reads the field. The
+    exceptions are the classes that `_can_be_lazy` rules out, such as named tuples.
     """
     # Each of these is either a finished value, or a function that makes one.
     values = dict(narrowed)

@@ -68,8 +68,8 @@ the loop stopped.
 ACTIVE_COUNT, MASKS = 4, 5
 """Indices in the argument array of a compiled loop, for the steps or predicates to look up.
 
-ACTIVE_COUNT holds their number. MASKS points to one bit mask for each, which selects the bits of a
-state that it reads.
+ACTIVE_COUNT holds their number. MASKS points to the bit masks, indexed by a function's number. Each
+selects the bits of a state that its function reads.
 """
 TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
 """Indices in a kernel's argument array, for the hash table of cached results.
@@ -775,7 +775,8 @@ def find_matches(context: int) -> int:
 def find_parents(context: int) -> int:
     """List each state that has a successor in a set of target states, to rebuild a trace.
 
-    The targets are passed in place of the visited set.
+    The targets are passed in place of the visited set. Successors are read only from the cache of
+    outcomes, so the steps of these states must already be in it.
     """
     rows, masks = load(context, ROWS), load(context, MASKS)
     table, shift = load(context, TABLE), load(context, TABLE_SHIFT)

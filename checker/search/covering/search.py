@@ -9,6 +9,10 @@ step is a *move*. The search *saturates* each state, which adds the results of a
 the sets (see `node_sets`). It then follows each move to a new state. State A *covers* state B if
 both have the same ghost, and A has all of B's messages and node states. B is then dropped.
 
+Saturation also takes each *reversible* move, which only sends messages, and after which the node
+can return to every state of its set. Such messages say nothing about the node's present state, so
+they simply count as sent. The step is quiet from then on, because its messages are no longer new.
+
 For example, the stores b1 and b2 have each been sent Write and Query. A store silently becomes full
 on Write, and replies "full" to Query once it is. The search has four states:
 

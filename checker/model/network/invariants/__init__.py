@@ -1,8 +1,9 @@
 """The invariants of the target protocol, and the history variables that they are stated in.
 
 An invariant is a function that returns a `Harm` if it is violated, and None otherwise. It reads a
-`Truth`, which has every disk and everything that was ever written, listed or requested. The
-searches and the random runs call the same functions.
+`Truth`, which in a run has every disk and everything that was ever written, listed or requested.
+The searches call the same functions, but leave out a part of the `Truth`: an invariant about copies
+gets no `calls`, and one about metadata or replies gets no `stores`.
 
 | module                | its invariants are checked                   |
 | --------------------- | -------------------------------------------- |
@@ -20,11 +21,15 @@ To add a safety invariant:
 
 1. Write the function in the module that fits, and add it to the tuple at the end of that module.
    Begin its docstring with the rule's id, as in `[TGT-5]`, and one sentence that says what holds.
+   Each of the `operator_invariants` also needs its own call in `judge`.
 2. Add a seeded defect that violates it to `checker.model.defects.target`. A test requires one for
    each invariant, to show that the invariant can fail.
 3. If earlier revisions of the protocol did not guarantee it, add it to `unpromised` in `terms`.
 4. Run `make record`. It derives the table in `spec/target/guarantees.md` from the docstrings, so do
    not edit that table by hand. It also records how often the invariant applies in each scope.
+
+`tests/target/test_target_invariant_wiring.py` fails if runs never call the new invariant, or if it
+reads in those runs what a search leaves out.
 
 A liveness invariant takes the same steps, but `playing.service` also has to call it.
 """

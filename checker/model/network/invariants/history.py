@@ -151,7 +151,10 @@ class SegmentHistory(ABC):
         return any_of(is_confirmed, all_of(self.is_sealed, ascending(end, self.seal_end)))
 
     def is_fenced_at(self, disk: Disk, end: int) -> Formula:
-        """Whether a disk never confirms a record from `end` on, and has stored all below it."""
+        """Whether a disk never confirms a record from `end` on, and has stored all below it.
+
+        A damaged copy may have lost those records since.
+        """
         copy = self.copy(disk)
         is_closed = all_of(negation(copy.is_open), ascending(copy.confirmed, end))
         return all_of(is_closed, copy.holds_unless_damaged(end))

@@ -116,7 +116,10 @@ class Call:
 
 @dataclass(slots=True)
 class Truth:
-    """The state of the whole cluster, which invariants can inspect but no node can see."""
+    """The state of the whole cluster, which invariants can inspect but no node can see.
+
+    A search leaves either `stores` or `calls` empty: see `scopes.ghosts.Invariants`.
+    """
 
     settings: Settings
     stores: Mapping[Broker, Store]
@@ -184,14 +187,19 @@ class Truth:
         return written if segment.seal is None else written.between(written.start, segment.seal.end)
 
     def copy_on(self, disk: Disk, segment: Segment) -> Copy | None:
-        """Return a disk's copy of a segment, or None if the disk is lost or the copy damaged."""
+        """Return a disk's copy of a segment, or None if the disk is lost or the copy damaged.
+
+        So None means that a fault excuses the missing records. A disk that simply has no copy has
+        no such excuse, and counts as having an empty one.
+        """
         store = self.stores.get(disk.broker)
         if store is None or store.disk != disk:
             return None
         copy = store.copies.get(segment.id)
         if copy is None:
             return Copy(Span(segment.start))
-        # Until a damaged copy is complete again, the fault is the reason why it lacks records.
+        # A copy that healing has rebuilt only in part still counts as damaged. That ends if its
+        # store removes it, because then the protocol has deleted the records, and not the fault.
         is_damaged = copy.status is Status.DAMAGED or (
             copy.status is not Status.REMOVED and (disk, segment.id) in self.partly_healed
         )

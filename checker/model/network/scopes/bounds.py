@@ -75,7 +75,7 @@ class Bounds:
         The covering search checks such a scope. It is called *uncut* because no link has to be cut
         (listed in `lost`) to keep the search small. Its messages and ticks can repeat without end,
         so it needs `most_segments` to stay finite. No other scope has that bound, and so setting it
-        is how a scope chooses this kind of search.
+        is how a scope chooses this kind of search. The scope must then set `repeats` too.
         """
         return self.most_segments is not None
 

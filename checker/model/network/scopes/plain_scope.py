@@ -133,7 +133,8 @@ class TargetScope:
         """Raise LineError if the setup exceeds a bound, or if a line cannot be searched.
 
         A fault or a goal cannot be about the state of a coordinator that may tick and restart at
-        any time.
+        any time. Only a lossy-network (*uncut*) scope has such bounds and such coordinators, so any
+        other scope passes.
         """
         for node in self.nodes.values():
             if bound := passed_bound(self.bounds, node):

@@ -144,6 +144,7 @@ def _action_for(happening: Happening, player: Player) -> Action:
     """Return the action for an event of the search, which names a message by content, not by id."""
     if not isinstance(happening, Arrival):
         return happening
+    # `is_repeated` means that a duplicate stays in flight, where a later arrival will find it.
     sender, to, message, is_repeated = happening
     matching_ids = (
         message_id

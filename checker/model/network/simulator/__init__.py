@@ -6,14 +6,18 @@ says which role each node runs, and what a fault leaves of its state.
 To add a kind of fault:
 
 1. Define its class in `actions`, and add it to `Fault`, or only to `Action` if it is not the fault
-   of a node. mypy then names each `match` that needs a case, such as those in `transport`.
+   of a node. mypy then names each `match` that needs a case, such as those in `transport`. It
+   cannot name two places that have a default: `scopes.links.is_possible` lets the fault hit any
+   live node, and `checker.report.target_causes` takes a fault that runs no role for a crash.
 2. If it destroys records, tell the invariants in `invariants.losses` and `invariants.judge`. If it
    removes messages in flight, remove them from the lists of `random.traffic.Traffic` too.
 3. For random runs, add a name to `FAULTS` in `random.mixes`, and to each `Focus` that should have
-   it often. Give the name a case in `random.drawing` and in `random.episodes`. Existing seeds then
-   give other runs, so a test that relies on a seed may need a new one.
-4. Offer it where else it is wanted, since each of these places builds its own faults: scopes in
-   `scopes.scope_lines`, the explorer in `checker.tools.explorer.target_walk`, the Python library in
-   `checker.library.cluster`, and edit-guided runs in `checker.model.sampling.target_watcher`.
-5. Add it to the table of steps in `docs/reference/target-json.md`, and run `make record`.
+   it often. Give the name a case in `random.drawing` and in `random.episodes`. The latter draws it
+   rarely unless it is in `FAVOURED_FAULTS`. If the fault destroys records, let `random.victims`
+   choose its target. Existing seeds then give other runs, so a test may need a new seed.
+4. Offer it in the explorer, in `checker.tools.explorer.target_walk`. A test requires that.
+5. Offer it where else it is wanted, since each of these places builds its own faults: scopes in
+   `scopes.scope_lines`, the Python library in `checker.library.cluster`, and edit-guided runs in
+   `checker.model.sampling.target_watcher`.
+6. Add it to the table of steps in `docs/reference/target-json.md`, and run `make record`.
 """

@@ -1,11 +1,11 @@
 """Decides which steps of the target protocol the covering search keeps apart.
 
-The *exact* search makes a new state for each step that sends a new message. The *wide* search does
-so only for a *binding* message, which commits its sender to something. For example, a follower that
-has confirmed a record of an active segment must have stored it. If that message did not bind, the
-search would combine it with the follower's earlier states, and raise a false alarm about a lost
-record. The wide search also merges states whose stores have the same *traits*, which summarise
-their copies. The *loose* search is a wide search that merges still more.
+The *exact* search makes a new state for each new message that rules out a state of its sender. The
+*wide* search does so only for a *binding* message, which commits its sender to something. For
+example, a follower that has confirmed a record of an active segment must have stored it. If that
+message did not bind, the search would combine it with the follower's earlier states, and raise a
+false alarm about a lost record. The wide search also merges states whose stores have the same
+*traits*, which summarise their copies. The *loose* search is a wide search that merges still more.
 
 What binds depends on the history so far, and `TargetPhase` holds the part that matters.
 

@@ -7,7 +7,7 @@ messages that were ever sent to it, and the search needs no state for it.
 This module computes those messages by running the real role in *rounds*. In a round, the
 coordinator restarts, receives some *reports*, ticks, and then receives *replies* in any order. A
 reply, such as Fenced, is about one segment. A report is any other message, such as a view or an
-inventory, and a round has at most one from each sender and of each kind.
+inventory, and a round has at most one from each sender and of each kind, in one fixed order.
 
 For example, the coordinator was sent one view, and two different inventories of b1. A round has the
 view or not, and one inventory or none, which makes 2 * 3 choices. Each choice is run with each
@@ -19,8 +19,9 @@ To keep the choices few, each segment has its own `CoordinatorSlice`, which sees
 messages say about that segment.
 
 It is an assumption, and not proved, that no other run of the coordinator sends more. An edited
-coordinator can break it by remembering something from tick to tick, or by acting on one segment
-because of another. `random_walk` tests the assumption, but only on a sample of runs.
+coordinator can break it by remembering something from tick to tick, by depending on the order of
+the reports, or by acting on one segment because of another. `random_walk` tests the assumption, but
+only on a sample of runs.
 
 Events and states are numbered, and `Bits` is a set of such numbers. A node's *inbox* is the set of
 events that it can take. `Signals` does the numbering: `values[n]` is the event with the number n,

@@ -30,12 +30,12 @@ Three assumptions are only tested, so a bug can escape through them:
   segment. So views that agree on the segment are merged, and the first stands for all of them
   (`rounds.CoordinatorSlice`). The same random walks test this, because they get complete messages.
 
-One shortcut is trusted, and the search neither checks nor tests it:
+Two pieces of code are trusted. Every method relies on them, even the exact one, and none checks
+them. A mistake there can hide a bug, so review both whenever the history records something new:
 
-- The hand-written `phases.TargetPhase.is_visible` says which steps can change the history, and
-  every method, even the exact one, leaves the others out of it. For example, it leaves out a
-  follower that stores records which the primary already had. A wrong False can hide a bug, so
-  review that function whenever the history variables record something new.
+- `system.Note` is all that the history variables learn of a step (see `ghost_classes`).
+- `phases.TargetPhase.is_visible` says which notes can change the history, and the others are
+  dropped. For example, it drops that a follower has stored records which the primary already had.
 
 Liveness, and the invariants that depend on the order of faults and requests, are not searched at
 all. They are checked on a sample of runs (`dead_ends`).
@@ -148,7 +148,7 @@ def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
 
     Each failed shortcut starts a new attempt, until one gives a verdict or reaches a limit.
     """
-    # A user's own invariant may read anything, so it gets no slim search.
+    # A user's own invariant may read other segments or old metadata, so it gets no slim search.
     method = Method(is_slim=scope.judges.invariants == SAFETY, is_loose=True)
     while True:
         attempt = Attempt(scope, model, limits, method)
@@ -461,7 +461,10 @@ class Attempt:
             yield GoalReport(LIVENESS_GOAL, reached=False)
 
     def _sampled_parts(self) -> Iterator[str]:
-        """Yield the parts of the scope in which a violation can escape the search."""
+        """Yield the sampled parts that the verdict names, where a violation most likely escapes.
+
+        The samples of liveness and of merged histories appear only in the report's notes.
+        """
         if self.system.free:
             yield SAMPLED_COORDINATOR
         # The reply to a health check depends on the order of faults, which only a run remembers.
