@@ -130,6 +130,12 @@ def test_a_named_scope_gets_one_row_and_no_claim_that_its_search_did_not_show(ch
     assert not said.splitlines()[1].startswith(" ")
 
 
+def test_one_scope_does_not_speak_for_the_whole_protocol(capsys):
+    assert run(["check", "target-uncut-roll"]) == Exit.OK
+
+    assert "1 scope" in line_with("violates no invariant", capsys.readouterr().out)
+
+
 def test_the_repaired_protocol_is_not_said_to_hold_if_a_hole_occurs_in_it():
     scope = scope_named("client-split")
 

@@ -88,13 +88,18 @@ def protocol_lines(
             "The repaired protocol still has known bugs: ", [each.name for each in left]
         )
     elif repaired:
-        yield "The repaired protocol, which fixes the known bugs, violates no invariant."
+        yield _no_violation_line("The repaired protocol, which fixes the known bugs,", repaired)
     yield from _target_lines([each for each in searched if each[0].is_target])
+
+
+def _no_violation_line(protocol: str, searched: Searched) -> str:
+    # One small scope tests few invariants, so the sentence must not speak for the whole protocol.
+    return f"{protocol} violates no invariant in the {counted(len(searched), 'scope')} searched."
 
 
 def _target_lines(searched: Searched) -> Iterator[str]:
     if searched:
-        yield "The target protocol, a new design, violates no invariant."
+        yield _no_violation_line("The target protocol, a new design,", searched)
     generated = [report.states for scope, report in searched if scope.is_generated]
     if len(generated) > 1:
         states = counted(sum(generated), "state")
