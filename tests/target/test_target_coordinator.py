@@ -10,6 +10,7 @@ from malachi_model.reference.target.messages import (
     Expire,
     Fence,
     Fenced,
+    Inventory,
     ListCopies,
     ListTopics,
     Moved,
@@ -20,6 +21,7 @@ from malachi_model.reference.target.messages import (
     SendTail,
     Status,
 )
+from malachi_model.reference.target.pacing import Transfer, pace
 from malachi_model.reference.target.values import Disk, Policy
 from malachi_model.spec.commands import BindTopicPolicy, DeleteTopic, SplitRange
 from malachi_model.spec.maps import Map
@@ -285,6 +287,31 @@ def test_the_segments_of_a_deleted_topic_expire_and_are_not_healed():
     node = informed(topic(FIRST, SECOND, commands=[DeleteTopic("t")]), WHOLE | {B3: None})
 
     assert acts(node) == [Send("v1", Expire(S1))]
+
+
+def test_every_transfer_that_waits_for_its_next_try_counts_the_tick():
+    """[TGT-65] Both have waited equally long, so the one with fewer tries gets the only place."""
+    sends = [Send("b1", SendTail(segment, segment.start, "b4")) for segment in (FIRST, SECOND)]
+    settings = replace(SETTINGS, healing_window=1)
+
+    # Each segment is the one left waiting once, so the order of the map cannot hide a mistake.
+    for starts, waits in ((FIRST, SECOND), (SECOND, FIRST)):
+        transfers = {
+            starts.id: Transfer(starts.seal.end, tries=1, ticks_left=0),
+            waits.id: Transfer(waits.seal.end, tries=3, ticks_left=0),
+        }
+        later, (started,) = pace(settings, Map(b4=Map(transfers)), Map(), sends)
+
+        assert started.message.segment == starts
+        assert later["b4"][waits.id].ticks_left == -1
+
+
+def test_the_sweep_removes_the_newest_expired_copy_first():
+    """[TGT-51] A store drops the earlier copies with it, so one message can do all the work."""
+    node = informed(topic(sealed(14, after(SECOND))))
+    node.gets(Inventory(B1, Map({S0: report(), S1: report(13)})), "b1")
+
+    assert acts(node) == [Send("b1", Remove(S1, None)), Send("b1", Remove(S0, None))]
 
 
 def test_the_sweep_removes_what_has_expired_or_moved_away():

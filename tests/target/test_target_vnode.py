@@ -238,6 +238,15 @@ def test_a_disk_that_a_coordinator_reports_is_checked_and_not_believed():
     assert node.state.disks["b1"] == B1
 
 
+def test_several_reported_disks_are_all_checked_in_a_fixed_order():
+    """[TGT-24] Any order is correct, but a seed has to give the same run in every process."""
+    reported = frozenset({Disk("b1", 1), Disk("b2", 1)})
+
+    sends = listing().gets(ListTopics(BOTH, new_disks=reported), "c1")
+
+    assert sends == [Send("b1", CheckDisk(B1)), Send("b2", CheckDisk(B2))]
+
+
 def test_the_first_seal_counts():
     """[TGT-25]"""
     node = listing(topic(HEAD))
