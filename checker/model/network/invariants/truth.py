@@ -118,7 +118,7 @@ class Call:
 class Truth:
     """The state of the whole cluster, which invariants can inspect but no node can see.
 
-    A search leaves either `stores` or `calls` empty: see `scopes.ghosts.Invariants`.
+    In a search, an invariant about a segment gets no `calls`, and the others get no `stores`.
     """
 
     settings: Settings
