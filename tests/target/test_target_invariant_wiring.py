@@ -2,11 +2,11 @@
 
 import pytest
 
-from malachi_model.checker.library.withheld import guarded
 from malachi_model.checker.model.network.invariants import judge
 from malachi_model.checker.model.network.invariants.listing_invariants import Change
 from malachi_model.checker.model.network.invariants.truth import Call
 from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.scopes.withheld import guarded
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.target.values import Segment
 
