@@ -1,12 +1,18 @@
 """Two ways in which a new invariant could hold without checking anything."""
 
+from dataclasses import replace
+
 import pytest
 
 from malachi_model.checker.model.network.invariants import judge
 from malachi_model.checker.model.network.invariants.listing_invariants import Change
 from malachi_model.checker.model.network.invariants.truth import Call
 from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.scopes.bounds import Bounds
+from malachi_model.checker.model.network.scopes.ghosts import SAFETY
+from malachi_model.checker.model.network.scopes.scope_model import build_model
 from malachi_model.checker.model.network.scopes.withheld import guarded
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.target.values import Segment
 
@@ -53,3 +59,19 @@ def test_an_invariant_that_reads_what_a_search_leaves_out_is_noticed(monkeypatch
 
     with pytest.raises(ModelError, match=f"truth.{field} is only for"):
         list(map(play_seed, range(RUNS)))
+
+
+@pytest.mark.parametrize("is_lossy", [False, True], ids=["plain", "covering"])
+@pytest.mark.parametrize(
+    ("kind", "field"),
+    [("of_segments", "calls"), ("of_changes", "stores"), ("of_answers", "stores")],
+)
+def test_a_search_stops_at_an_invariant_that_reads_what_it_leaves_out(kind, field, is_lossy):
+    def reads_too_much(truth, _subject):
+        list(getattr(truth, field))
+
+    bounds = Bounds(2, replicas=2, requests=("p1 asks f1 to produce a",), repeats=is_lossy)
+    invariants = replace(SAFETY, **{kind: (reads_too_much,)})
+
+    with pytest.raises(ModelError, match=f"truth.{field} is only for"):
+        search(build_model("test", bounds, invariants=invariants))

@@ -3,7 +3,8 @@
 An invariant is a function that returns a `Harm` if it is violated, and None otherwise. It reads a
 `Truth`, which in a run has every disk and everything that was ever written, listed or requested.
 The searches call the same functions, but leave out a part of the `Truth`: an invariant about copies
-gets no `calls`, and one about metadata or replies gets no `stores`.
+gets no `calls`, and one about metadata or replies gets no `stores`. If it reads them anyway, the
+search stops with an error.
 
 | module                | its invariants are checked                   |
 | --------------------- | -------------------------------------------- |

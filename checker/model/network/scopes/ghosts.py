@@ -50,6 +50,7 @@ from malachi_model.checker.model.network.invariants.truth import (
     with_membership,
     with_new_records,
 )
+from malachi_model.checker.model.network.scopes.withheld import NO_CALLS, NO_STORES
 from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
@@ -203,14 +204,16 @@ class Judges:
         self._of_changes = cache(self._judge_changes)
         self._of_answers = cache(self._judge_answers)
 
-    def truth(self, facts: Facts, calls: Calls = Map(), stores: Iterable[Store] = ()) -> Truth:
-        """Put together what the invariants look at."""
+    def truth(
+        self, facts: Facts, calls: Calls | None = None, stores: Iterable[Store] | None = None
+    ) -> Truth:
+        """Put together what the invariants look at. Reading a part that is left out is an error."""
         return Truth(
             self.layout.settings,
-            {store.disk.broker: store for store in stores},
+            NO_STORES if stores is None else {store.disk.broker: store for store in stores},
             facts.listings,
             facts.written,
-            calls,
+            NO_CALLS if calls is None else calls,
             facts.promised,
             facts.joined,
             latest_clock=self.clocks.latest,

@@ -1,6 +1,8 @@
-"""What a search leaves out of a `Truth`. A user's invariant that reads it gets an error.
+"""Stand-ins for what a search leaves out of a `Truth`. An invariant that reads one gets an error.
 
-An empty value in its place would let that invariant hold without having looked at anything.
+An empty value in its place would let that invariant hold without having looked at anything. Every
+invariant of a search gets `NO_CALLS` or `NO_STORES`. A user's invariant also goes through
+`guarded`, which hides the times that a search has erased from earlier calls.
 """
 
 from collections.abc import Iterator, Mapping
@@ -19,15 +21,17 @@ class WithheldError(Exception):
 def guarded(truth: Truth, subject: object) -> Truth:
     """Return the truth for an invariant of this segment, change or call."""
     if isinstance(subject, Segment):
-        return replace(truth, calls=_Withheld("calls", "(truth, call) or (truth, change)"))
+        return replace(truth, calls=NO_CALLS)
     calls: dict[RequestId, Any] = dict(truth.calls.items())
     for request, call in truth.calls.items():
         if call.result is not None and call is not subject:
             calls[request] = _EndedCall(request, call.operation, call.result, call.until)
-    return replace(truth, stores=_Withheld("stores", "(truth, segment)"), calls=calls)
+    return replace(truth, stores=NO_STORES, calls=calls)
 
 
 class _Withheld(Mapping[Any, Any]):
+    """A mapping that raises WithheldError at every read, and says which invariants may read it."""
+
     def __init__(self, field: str, parameters: str) -> None:
         self._message = f"truth.{field} is only for an invariant with the parameters {parameters}"
 
@@ -39,6 +43,10 @@ class _Withheld(Mapping[Any, Any]):
 
     def __len__(self) -> int:
         raise WithheldError(self._message)
+
+
+NO_CALLS = _Withheld("calls", "(truth, call) or (truth, change)")
+NO_STORES = _Withheld("stores", "(truth, segment)")
 
 
 @dataclass(frozen=True, slots=True)
