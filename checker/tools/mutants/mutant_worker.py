@@ -82,11 +82,9 @@ class FailureRecorder:
         return report
 
     def classify(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
-        """Return how a test failed: by its own `assertion`, by `time`, or by an `exception`."""
+        """Return how a test failed: by its own `assertion`, or by an `exception`."""
         if raised is None or isinstance(raised.value, pytest.fail.Exception):
             return "assertion"
-        if isinstance(raised.value, Overtime):
-            return "time"
         place = str(raised.traceback[-1].path)
         is_judged = isinstance(raised.value, AssertionError) and not place.startswith(self.base)
         return "assertion" if is_judged else "exception"
@@ -104,7 +102,8 @@ def run_tests(
             with cpu_time_limit(limits[place]):
                 runtestprotocol(item, log=False, nextitem=following)
         except Overtime:
-            failures.raised.append("time")
+            # The timeout may have caused the test's other failures, so they do not count.
+            failures.raised = ["time"]
         if failures.raised:
             how = min(failures.raised, key=lambda each: each not in JUDGEMENTS)
             yield Catch(item.nodeid, how)
@@ -156,17 +155,27 @@ def first_wrong_result(notices: Iterator[Catch]) -> Catch | None:
 
 @contextmanager
 def cpu_time_limit(seconds: float) -> Iterator[None]:
-    """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time."""
+    """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time.
+
+    The block then ends with Overtime, even if its code catches the exception or wraps it in another
+    one, as pytest and its plugins do.
+    """
+    has_expired = False
 
     def raise_overtime(_number: int, _frame: FrameType | None) -> None:
+        nonlocal has_expired
+        has_expired = True
         raise Overtime
 
     signal.signal(signal.SIGPROF, raise_overtime)
-    signal.setitimer(signal.ITIMER_PROF, seconds, 1.0)
     try:
+        # The timer repeats each second, in case the block catches the exception and goes on.
+        signal.setitimer(signal.ITIMER_PROF, seconds, 1.0)
         yield
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
+        if has_expired:
+            raise Overtime
 
 
 Request = Mapping[str, Any]

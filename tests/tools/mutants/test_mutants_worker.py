@@ -339,6 +339,40 @@ def test_what_takes_too_long_ends() -> None:
     assert isinstance(raised(endless).value, Overtime)
 
 
+@pytest.mark.slow
+def test_a_timeout_stays_a_timeout_whatever_a_test_or_a_plugin_makes_of_it(tmp_path):
+    (tmp_path / "conftest.py").write_text(WRAPS_A_TIMEOUT, "utf-8")
+    (tmp_path / "test_own.py").write_text(HIDE_A_TIMEOUT, "utf-8")
+    mutant = ALL["rolling:_is_open:comparison_changed:1"]
+    request = {"name": "", "module": "rolling", "source": mutant.source, "scopes": []}
+
+    with Pool(ROOT, [FENCES, str(tmp_path)], 1) as served:
+        requests = [request | {"tests": [(name, 0.2)]} for name in served.tests[-3:]]
+        answers = [answer for _, answer in served.run_requests(requests)]
+
+    assert [(answer["verdict"], answer["how"]) for answer in answers] == [("raised", "time")] * 3
+
+
+WRAPS_A_TIMEOUT = """
+def pytest_runtest_makereport(item):
+    try:
+        while item.name == "test_in_a_plugin": pass
+    except BaseException as error:
+        raise RuntimeError from error
+"""
+HIDE_A_TIMEOUT = """
+def spin():
+    try:
+        while True: pass
+    except BaseException:
+        return False
+
+def test_passes_after_it(): spin()
+def test_fails_after_it(): assert spin()
+def test_in_a_plugin(): pass
+"""
+
+
 def test_a_search_of_another_size_notices() -> None:
     scope = fencecore_scope(1, 1, 1, Size(1, 2, 3))
 
