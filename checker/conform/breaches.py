@@ -205,7 +205,7 @@ def _read_clauses(it: MismatchContext) -> Clauses:
 
 def _cursor_or_start(cursor: object) -> Cursor:
     """Return the value if it is a `Cursor`, or else a cursor at the very start."""
-    return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # the start
+    return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # an `Offset` is an int
 
 
 def _listed_segments(it: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:

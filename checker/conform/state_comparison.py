@@ -82,14 +82,14 @@ class StateComparison:
         """Decode a reported state, without the unreportable fields. Raises MalformedError."""
         parts = self._reader.decode(term)
         hidden = dict.fromkeys(self._hidden)
-        return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # by their codecs
+        return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # each codec returns the type of its field
 
     def _mask_state(self, state: State) -> State:
         """Return a state without the fields that the adapter cannot report."""
         if not self._opaque:
             return state
         hidden = dict.fromkeys(self._hidden)
-        masked = replace(state, **hidden)  # type: ignore[arg-type] # hidden on both sides alike
+        masked = replace(state, **hidden)  # type: ignore[arg-type] # None will do, since this state is only compared
         if "view" in self._opaque:
             return masked
         return replace(masked, view=self._mask_view(masked.view))

@@ -266,7 +266,7 @@ def history_obligation(*, is_child: bool) -> Obligation:
         """Yield the proof step that reads the whole history of a short symbolic range."""
         reader = any_reader(draw, 1, UNTROUBLED, is_child=is_child)
         for source in reader.sources:
-            draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy takes the default for no source
+            draw.assume(lambda source=source: source.end <= MOST_OF_A_HISTORY)  # type: ignore[misc] # mypy cannot infer a lambda with a default
         answer = machine.read_history(reader.front, reader.range_id, reader.store.read)
         before = reader.lazy_texts()
         claims: list[Claim] = []

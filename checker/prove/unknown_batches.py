@@ -51,7 +51,7 @@ class SliceableRecords(tuple[Record, ...]):
 
     __slots__ = ()
 
-    def __getitem__(self, place: SupportsIndex | slice) -> Record | tuple[Record, ...]:  # type: ignore[override] # a row of records answers records
+    def __getitem__(self, place: SupportsIndex | slice) -> Record | tuple[Record, ...]:  # type: ignore[override] # one signature for both of tuple's overloads
         if not isinstance(place, slice):
             return tuple.__getitem__(self, place)
         first, behind = place.start or 0, place.stop
@@ -294,11 +294,11 @@ def symbolic_batches() -> Iterator[None]:
         shown = projection.copy_of
         vars(projection)["copy_of"] = _sliceable_copy(shown)
         vars(store)["append_past_latch"] = _sliceable_append(longer)
-        IdentityCached.__call__ = _call_uncached  # type: ignore[method-assign,assignment] # for now
+        IdentityCached.__call__ = _call_uncached  # type: ignore[method-assign,assignment] # the cache is turned off inside this block
         try:
             yield
         finally:
-            IdentityCached.__call__ = called  # type: ignore[method-assign] # as it was
+            IdentityCached.__call__ = called  # type: ignore[method-assign] # this turns the cache on again
             vars(store)["append_past_latch"] = longer
             vars(projection)["copy_of"] = shown
 

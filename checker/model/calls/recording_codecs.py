@@ -358,7 +358,7 @@ def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
 
     properties: Any = rest.schema["properties"]
     return Codec(
-        lambda pair: {"id": one.encode(pair[0]), **rest.encode(pair[1])},  # type: ignore[dict-item] # an object
+        lambda pair: {"id": one.encode(pair[0]), **rest.encode(pair[1])},  # type: ignore[dict-item] # `rest` encodes to a JSON object
         decode,
         record({"id": one.used(), **properties}),
     )

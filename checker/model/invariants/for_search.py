@@ -89,7 +89,7 @@ class _LastTransition(IdentityCached[[ModelView, Step, Parts, Parts], StepEvents
         last = self._last
         if last[0] is not after or last[1] is not before or last[2] is not step:
             last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
-        return last[3]  # type: ignore[no-any-return] # hot
+        return last[3]  # type: ignore[no-any-return] # a call of `cast` would slow every step down
 
 
 transition_of = _LastTransition(step_events).of

@@ -42,7 +42,7 @@ class IdentityCached(Generic[Given, Answer]):
             return known[1]
         if len(self._known) >= MOST_KEPT:
             self._known.clear()
-        answer = self.__wrapped__(first, *rest)  # type: ignore[call-arg,arg-type] # none is named
+        answer = self.__wrapped__(first, *rest)  # type: ignore[call-arg,arg-type] # callers pass no keyword arguments
         self._known[key] = first, answer
         return answer
 

@@ -251,7 +251,7 @@ class _ConsumerRules:
         if self.rules.after_page is None:
             return asked, (served,), calls
         after = self.rules.after_page(front, consumer.range_id, answer)
-        calls.events[0] = calls.events[0]._replace(after=after)  # type: ignore[call-arg] # a call
+        calls.events[0] = calls.events[0]._replace(after=after)  # type: ignore[call-arg] # the first event is a call, which has `after`
         return asked, (served, after), calls
 
     def _visible_logs(self, logs: Logs, past: Past) -> Logs:

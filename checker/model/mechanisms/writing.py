@@ -130,7 +130,7 @@ class _LimitedChange:
         assert isinstance(left, Left), "it is the last part"
         if not getattr(left, self.count):
             return ()
-        found, fewer = self.act(Topic(*topic), left), spend(left, self.count)  # type: ignore[arg-type] # parts
+        found, fewer = self.act(Topic(*topic), left), spend(left, self.count)  # type: ignore[arg-type] # state variables have no types
         return [relabel(each, each.label, (*each.values[: len(topic)], fewer)) for each in found]
 
 

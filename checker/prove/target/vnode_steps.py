@@ -166,7 +166,7 @@ def a_handover_stays_until_it_is_confirmed(event: Event, before: Vnode, after: V
     # A handover may be dropped only when its receiver confirms it.
     is_joined = isinstance(event, Delivery) and isinstance(event.message, Joined)
     return all(
-        to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr] # a Delivery
+        to in after.handovers or (is_joined and event.sender == to)  # type: ignore[union-attr] # `is_joined` implies a Delivery
         for to in before.handovers
     )
 

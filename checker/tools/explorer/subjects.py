@@ -111,7 +111,7 @@ class ExplorerSubject:
                 scope = require_scope(self.scope)
                 self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
             elif rule in {self.rule, *MODES}:
-                plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # it is one
+                plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # the condition above admits only modes
                 self.stages[rule] = CallStepper(replace(self.case, plane=plane))
             else:
                 raise ExplorerError(unknown("mode", rule, MODES))

@@ -6,9 +6,10 @@ says which role each node runs, and what a fault leaves of its state.
 To add a kind of fault:
 
 1. Define its class in `actions`, and add it to `Fault`, or only to `Action` if it is not the fault
-   of a node. mypy then names each `match` that needs a case, such as those in `transport`. It
-   cannot name two places that have a default: `scopes.links.is_possible` lets the fault hit any
-   live node, and `checker.report.target_causes` takes a fault that runs no role for a crash.
+   of a node. mypy then names each `match` that needs a case, such as those in `transport`.
+   Two places have a default case, so check them yourself. `scopes.links.is_possible` lets the fault
+   hit any live node. If the fault does not call the node's role, `checker.report.target_causes`
+   assumes that the node has crashed.
 2. If it destroys records, tell the invariants in `invariants.losses` and `invariants.judge`. If it
    removes messages in flight, remove them from the lists of `random.traffic.Traffic` too.
 3. For random runs, add a name to `FAULTS` in `random.mixes`, and to each `Focus` that should have

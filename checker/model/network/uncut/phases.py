@@ -1,7 +1,9 @@
 """Decides which steps of the target protocol the covering search keeps apart.
 
-The *exact* search makes a new state for each new message that rules out a state of its sender. The
-*wide* search does so only for a *binding* message, which commits its sender to something. For
+Once a node has sent a message, it may be unable to return to some of its earlier states. The
+*exact* search keeps track of that, by making a new state of the search for each such message.
+
+The *wide* search does so only for a *binding* message, which commits its sender to something. For
 example, a follower that has confirmed a record of an active segment must have stored it. If that
 message did not bind, the search would combine it with the follower's earlier states, and raise a
 false alarm about a lost record. The wide search also merges states whose stores have the same
