@@ -83,7 +83,7 @@ def mutants(
         run = prepare_run(plan, path, show, resume=resume)
         is_interrupted = not run_to_end(run)
     for test in run.disturbed_tests():
-        complain(f"{test} was not used, because it fails while its coverage is measured")
+        complain(f"{test} was not used, because it failed with coverage on but passed alone")
     result = mutation_run.MutantScore(
         run.sites, run.found, survivors(), is_whole=by == "both", has_share=not names
     )
