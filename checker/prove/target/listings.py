@@ -101,6 +101,8 @@ def _segment_at(scene: Scene, name: str, its_id: SegmentId, start: int, is_seale
     """Return any segment with this id and start, and assume that a vnode once recorded it."""
     seal, moves = None, 0
     if is_sealed:
+        # Only a sealed segment's replicas can move to other disks, and `moves` counts how often
+        # that has happened. So its replicas need other unknowns than its first disks.
         seal = build(scene, Seal, f"{name}.seal", end=start + scene.integer(f"{name} length", 0))
         moves = scene.integer(f"{name}.moves", 0)
         replicas = _replicas(scene, f"{name} listed", f"the brokers of {name}")

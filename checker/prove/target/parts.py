@@ -64,6 +64,8 @@ def named_for_a_part(scene: Scene, request: RequestId, range_id: RangeId) -> Req
 
 def _keep_apart(scene: Scene, part: RequestId, whole: RequestId) -> None:
     """Assume that a new part's client differs from that of its batch and of every job."""
+    # This is a bound of the proof, which `narrowing` lists, and not a part of the invariant. It
+    # goes to `draw`, so that no path on which the two clients are equal is explored at all.
     state_before = scene.states[0]
     others = (whole, *getattr(state_before, "jobs", ()))  # the keys of `jobs` are request ids
     scene.draw.assume(lambda: all(other.client != part.client for other in others))

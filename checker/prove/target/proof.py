@@ -150,6 +150,7 @@ class _Results:
     """What the paths of one obligation have shown so far."""
 
     def __init__(self, name: str, solver: ClaimSolver, returns: Returns) -> None:
+        # `returns` tracks which functions of the roles have returned on some path.
         self.name, self.solver, self.returns = name, solver, returns
         self.broken_rule: RuleError | None = None
         """The first exception of a rule that is neither a crash nor due to symbolic values."""

@@ -346,6 +346,7 @@ def _follow_entries(scene: Scene, event: Event, before: Vnode, after: Vnode) -> 
     scene.require(only_the_owner_lists_a_topic, new, _owned_by(tokens, after.name, after.ring))
     arrived = requests.received(event, Handover)
     if arrived is not None and after.ring and not before.ring:
+        # The vnode has just joined the ring, so its topics come from the handover.
         old = arrived.entries
     for to in sorted(it for it in _given_to(before, after) if it in after.handovers):
         leaving = after.handovers[to]

@@ -186,11 +186,12 @@ class Partition:
     def reserve_disk_space(self, rows: int) -> None:
         """Reserve disk space for this half of a visited set that has `rows` states in all.
 
-        Raises OSError if the disk is full.
+        Call `spill` first, which creates the files. Raises OSError if the disk is full.
         """
         share = int(rows * IMBALANCE / PARTITIONS)
         self._log.ensure_size(max(1, share * self.words))
         size = 1 << max(FIRST_BITS, int(share / FULL).bit_length())
+        # The index has `size` entries of half a word each, and `ensure_size` counts whole words.
         self._seen.ensure_size(size * HALF // WORD)
 
     def spill(self, folder: Path, name: str) -> None:

@@ -169,6 +169,7 @@ def harm_of(model: Model, trace: Trace) -> str:
     # No safety invariant has that name, so the counterexample is about liveness.
     harm = str(judges.unserved(last[FACTS], last[CALLS]))
     is_waiting = any(call.result is None for call in last[CALLS].values())
+    # A `Harm` is a string that also knows which request it is about. The longer text keeps that.
     return Harm(f"{harm}; {NO_TICK_LEFT}", subject_of(harm)) if is_waiting else harm
 
 
