@@ -49,6 +49,7 @@ RETURNED = {
     "Truth": "checker.model.network.invariants.truth",
     "Call": "checker.model.network.invariants.truth",
     "Change": "checker.model.network.invariants.listing_invariants",
+    "Listing": "checker.model.network.invariants.truth",
     "Metadata": "reference.controlplane",
     "Frontend": "reference.frontend",
 }

@@ -197,6 +197,9 @@ def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
         (lambda truth, call: truth.stores.get("b1") is None, "truth.stores is only"),
         (lambda truth, change: all(truth.stores.values()), "truth.stores is only"),
         (lambda truth, call: all(it.since <= call.since for it in truth.calls.values()), "since"),
+        (lambda truth, segment: not truth.suspected, "does not track suspicions"),
+        (lambda truth, change: "b1" not in truth.suspected, "does not track suspicions"),
+        (lambda truth, call: frozenset() == truth.suspected, "does not track suspicions"),
     ],
 )
 def test_an_invariant_that_reads_what_is_withheld_gets_an_error(invariant, words):

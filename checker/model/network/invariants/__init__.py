@@ -4,7 +4,8 @@ An invariant is a function that returns a `Harm` if it is violated, and None oth
 `Truth`, which in a run has every disk and everything that was ever written, listed or requested.
 The searches call the same functions, but leave out a part of the `Truth`: an invariant about copies
 gets no `calls`, and one about metadata or replies gets no `stores`. If it reads them anyway, the
-search stops with an error.
+search stops with an error. The fields `suspected` and `latest_clock` are constants in a search,
+which `scopes.plain_scope` chooses for the invariants about retirement and retention.
 
 | module                | its invariants are checked                   |
 | --------------------- | -------------------------------------------- |

@@ -92,7 +92,7 @@ class Listing:
     expired: tuple[Segment, ...] = ()
     """Every segment that was listed earlier and is no more."""
     cause: Message | None = None
-    """The message that led to this state."""
+    """The message that led to this state. A search keeps it only for a command or a commit."""
     now: int = 0
     """The vnode's clock at that step."""
     latest_clock: int | None = None
@@ -133,13 +133,17 @@ class Truth:
     joined: frozenset[VnodeId] = frozenset()
     """The vnodes that have joined the ring."""
     latest_clock: int = 0
-    """The highest time that a coordinator's clock has shown at a tick."""
+    """The highest time that a coordinator's clock has shown at a tick. In a search this is a
+    constant, which also counts the ticks that are still to come.
+    """
     memberships: tuple[Membership, ...] = (Membership(),)
     """All versions of the list of brokers, oldest first, from whichever vnode had each first."""
     terms: Terms = CURRENT
     """What the cluster's revision of the protocol guarantees."""
     suspected: frozenset[Broker] = frozenset()
-    """The brokers that some node has had a reason to suspect so far."""
+    """The brokers that some node has had a reason to suspect so far. A search does not track this,
+    so a user's invariant cannot read it there.
+    """
     partly_healed: Copies = frozenset()
     """The damaged copies that healing has begun to rebuild, and has not yet made complete."""
 

@@ -1,11 +1,12 @@
 """Stand-ins for what a search leaves out of a `Truth`. An invariant that reads one gets an error.
 
 An empty value in its place would let that invariant hold without having looked at anything. Every
-invariant of a search gets `NO_CALLS` or `NO_STORES`. A user's invariant also goes through
-`guarded`, which hides the times that a search has erased from earlier calls.
+invariant of a search gets `NO_CALLS` or `NO_STORES`. A user's invariant also gets `NO_SUSPECTS`,
+and goes through `guarded`, which hides the fields that a search has erased from earlier calls.
 """
 
 from collections.abc import Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
@@ -47,6 +48,24 @@ class _Withheld(Mapping[Any, Any]):
 
 NO_CALLS = _Withheld("calls", "(truth, call) or (truth, change)")
 NO_STORES = _Withheld("stores", "(truth, segment)")
+
+
+class _WithheldSuspects(AbstractSet[Any]):
+    """A set that raises WithheldError at every read.
+
+    A search has one value of `Truth.suspected` for all its states. That value is chosen for the
+    built-in invariant about retirements, and would mislead any other.
+    """
+
+    def _refuse(self, *_arguments: object) -> NoReturn:
+        raise WithheldError(
+            "truth.suspected is not available, because a search does not track suspicions"
+        )
+
+    __contains__ = __iter__ = __len__ = _refuse
+
+
+NO_SUSPECTS: Any = _WithheldSuspects()
 
 
 @dataclass(frozen=True, slots=True)
