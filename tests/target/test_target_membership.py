@@ -2,6 +2,7 @@
 
 import pytest
 
+from malachi_model.reference.target import brokers
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import (
     AddBroker,
@@ -91,6 +92,12 @@ def test_a_repeated_or_refused_change_leaves_the_brokers(change, result):
 
     assert results(node, AddBroker(B4), RetireBroker("b1"), change)[-1] == result
     assert node.state.membership == REPLACED
+
+
+def test_a_membership_keeps_enough_brokers_for_a_replica_set():
+    """[TGT-58] A vnode's own check of the running brokers would hide the loss of this refusal."""
+    assert brokers.apply(SETTINGS, JOINED, RetireBroker("b1")) == REPLACED
+    assert brokers.apply(SETTINGS, REPLACED, RetireBroker("b2")) == TooFewBrokers()
 
 
 def test_a_retired_newcomer_cannot_join_again():
