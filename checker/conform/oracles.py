@@ -106,7 +106,7 @@ class Oracles:
         if self._known.setdefault(question, answer) == answer:
             return False
         self._known[question] = answer
-        self._ways.forget()
+        self._ways.cache_clear()
         return True
 
 

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.defensive import realistic_scenario
 from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
 from malachi_model.checker.conform.selected_walks import (
     decode_walk,
     encode_walk,
@@ -153,6 +153,17 @@ def test_every_condition_of_a_frontend_comes_out_in_several_ways_or_is_listed():
     found = one_sided_conditions([*shipped_scenarios(), *selected()])
 
     assert sorted({*found} - {*listed}) == [], STALE
+
+
+@pytest.mark.slow
+def test_a_scenario_covers_its_conditions_even_if_it_was_played_before():
+    """A cached prediction would skip the instrumented code, so the order of tests would matter."""
+    scenario = shipped_scenario("policy-members-change")
+
+    first, second = one_sided_conditions([scenario]), one_sided_conditions([scenario])
+
+    assert "placing.set_brokers: not members" not in first
+    assert second == first
 
 
 @pytest.mark.long

@@ -517,10 +517,13 @@ class Memoized(Generic[Result]):
 
     Hashing the values would take longer than most of these functions do. The cache keeps the
     arguments alive, so that their ids cannot be reused.
+
+    `cache_clear` and `__wrapped__` are named as in `functools.cache`. Code that patches the rules
+    finds caches by these names, and clears them so that the patched rules really run.
     """
 
     def __init__(self, function: Callable[..., Result], most: int = RECALLED) -> None:
-        self._function = function
+        self.__wrapped__ = function
         self._most = most
         self._found: dict[tuple[int, ...], tuple[tuple[Any, ...], Result]] = {}
 
@@ -530,12 +533,14 @@ class Memoized(Generic[Result]):
         found = self._found.get(key)
         if found is not None:
             return found[1]
-        result = self._function(*args)
+        result = self.__wrapped__(*args)
         if len(self._found) >= self._most:
             self._found.clear()
         self._found[key] = args, result
         return result
 
-    def forget(self) -> None:
+    def cache_clear(self) -> None:
         """Clear the cache."""
         self._found.clear()
+
+    forget = cache_clear  # the released name
