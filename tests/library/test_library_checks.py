@@ -200,6 +200,9 @@ def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
         (lambda truth, segment: not truth.suspected, "does not track suspicions"),
         (lambda truth, change: "b1" not in truth.suspected, "does not track suspicions"),
         (lambda truth, call: frozenset() == truth.suspected, "does not track suspicions"),
+        (lambda truth, segment: not truth.suspected & {"b1"}, "does not track suspicions"),
+        (lambda truth, segment: not {"b1"} - truth.suspected, "does not track suspicions"),
+        (lambda truth, segment: truth.suspected.issubset({"b1"}), "does not track suspicions"),
     ],
 )
 def test_an_invariant_that_reads_what_is_withheld_gets_an_error(invariant, words):

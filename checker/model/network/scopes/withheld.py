@@ -63,6 +63,14 @@ class _WithheldSuspects(AbstractSet[Any]):
         )
 
     __contains__ = __iter__ = __len__ = _refuse
+    # The inherited operators, such as `&`, build their result with this before they read an item.
+    _from_iterable = _refuse
+
+    def __getattr__(self, name: str) -> object:
+        # The field is declared as a frozenset, which has more methods than an abstract set.
+        if hasattr(frozenset, name) and not name.startswith("_"):
+            self._refuse()
+        raise AttributeError(f"a set has no attribute {name!r}")
 
 
 NO_SUSPECTS: Any = _WithheldSuspects()
