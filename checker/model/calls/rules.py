@@ -24,6 +24,7 @@ from malachi_model.reference import (
     repairs,
     rolling,
     store,
+    today,
     vnodes,
 )
 from malachi_model.reference.calling import Calls, Commanded, Ends, Healing, PendingRead
@@ -366,8 +367,6 @@ class Rules(Calls):
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
     )
-    durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = repairs.durable_end
-    """Where today's Malachi sets a range's horizon, beside the counter of `recovered_end`."""
     after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
     """A function that changes a frontend after it serves a read; None by default (RDG-34)."""
 
@@ -439,6 +438,21 @@ class Rules(Calls):
     come_back: Callable[[Log], Log] = store.come_back
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
+
+    # Decisions that only today's Malachi makes. Models ask for them only with `callers=today`.
+    open_stream: Callable[..., tuple[Frontend, Broker | Refusal]] = today.open_stream
+    takes_append: Callable[[Broker, Broker], bool] = today.takes_append
+    serving_node: Callable[[Frontend, Broker, RangeId], Broker] = today.serving_node
+    is_beyond_the_end: Callable[[Frontend, RangeId, ConsumeCursor], bool] = today.is_beyond_the_end
+    recovers_apart: Callable[[], bool] = today.recovers_apart
+    may_begin_task: Callable[[int], bool] = today.may_begin_task
+    heads_to_measure: Callable[[Frontend, Broker], Listing] = today.heads_to_measure
+    durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = today.majority_end
+    """Where a recovery sets a range's horizon, beside the counter of `recovered_end`."""
+    recover_mark: Callable[..., Frontend] = today.recover_mark
+    reshapes_at_once: Callable[[], bool] = today.reshapes_at_once
+    send_failover: Callable[..., Frontend] = today.send_failover
+    sweeps_own_view: Callable[[int], bool] = today.sweeps_own_view
 
     # Decisions that only a repair makes. None: the documented protocol has no such step.
     # `reference/repairs.py` has a function of the same name for each.

@@ -12,11 +12,7 @@ from malachi_model.checker.model.cluster.cluster import (
     records_text,
     segment_entry,
 )
-from malachi_model.checker.model.cluster.leading import (
-    INVALID_POSITION,
-    is_beyond_the_end,
-    leader_of,
-)
+from malachi_model.checker.model.cluster.leading import INVALID_POSITION, serving_frontend
 from malachi_model.checker.model.cluster.rolling import RANGE
 from malachi_model.checker.model.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import TOPIC, range_name, range_named
@@ -191,7 +187,7 @@ def _consume_pages(
 ) -> Answers:
     """Yield a range's pages from a cursor on, ending with a refusal or an empty page."""
     rules = cluster.rules
-    if cluster.setup.is_today and is_beyond_the_end(cluster.front, range_id, cursor):
+    if cluster.setup.is_today and rules.is_beyond_the_end(cluster.front, range_id, cursor):
         yield INVALID_POSITION
         return
     while True:
@@ -271,9 +267,9 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
     """
     found, most, leaders = [], cluster.setup.most_pages, set[str]()
     for range_id in _ranges_to_read(cluster.front, asked.topic):
-        leader = leader_of(cluster.front, range_id) if cluster.setup.is_today else None
-        is_elsewhere = leader not in {None, cluster.name}
-        if leader and is_elsewhere:
+        leader = serving_frontend(cluster, range_id) if cluster.setup.is_today else cluster.name
+        is_elsewhere = leader != cluster.name
+        if is_elsewhere:
             leaders.add(leader)
         else:
             cluster.emit(Paged(range_id))

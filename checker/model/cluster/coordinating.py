@@ -17,7 +17,6 @@ from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.spec.commands import Command, SealSegment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Refusal, Unexpected
 from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, Segment, SegmentId
 
 COORDINATOR = "the coordinator"
@@ -194,10 +193,11 @@ def send_failover(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], fenced:
     """Send a failover's commands, except for segments whose tail is on too few replicas."""
     plan = _without_unsafe_seals(cluster, plan, tails)
     _trace_seals(cluster, plan)
-    for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
-        cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, commands, cluster.tell)
-        if isinstance(reply, Unexpected) or (isinstance(reply, Refusal) and not reply.is_definite):
-            break  # today's coordinator sends nothing after a command without an answer
+    heal = cluster.rules.apply_heal_reply
+    if cluster.setup.is_today:
+        cluster.front = cluster.rules.send_failover(heal, cluster.front, plan, cluster.tell)
+    else:
+        cluster.front, _ = heal(cluster.front, plan, cluster.tell)
     for segment_id in fenced:
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 

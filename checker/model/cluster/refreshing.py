@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from malachi_model.checker.model.cluster.cluster import Cluster, act, message
-from malachi_model.checker.model.cluster.leading import leader_of
+from malachi_model.checker.model.cluster.leading import acting_node
 from malachi_model.checker.model.cluster.situation import Lines, Situation
 from malachi_model.checker.model.cluster.state import OTHER, TOPIC, Refresh
 from malachi_model.checker.model.cluster.tails import Transfer, tail_arrives
@@ -66,7 +66,7 @@ def refresh_quietly(cluster: Cluster) -> None:
     The trace mentions the refresh only if a fault hit it.
     """
     earlier = len(cluster.facts)
-    install(cluster, begin_read(cluster), is_recovering=not cluster.setup.is_today)
+    install(cluster, begin_read(cluster), is_recovering=not _recovers_apart(cluster))
     if not cluster.has_failed:
         cluster.facts[earlier:] = [e for e in cluster.facts[earlier:] if not isinstance(e, str)]
 
@@ -80,7 +80,14 @@ def refresh_view(cluster: Cluster) -> None:
 
 def _is_read_skipped(cluster: Cluster) -> bool:
     """Return whether today's Malachi skips a refresh, because one is already under way."""
-    return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
+    if not cluster.setup.is_today:
+        return False
+    return not cluster.rules.may_begin_task(len(cluster.callers.refreshes.get(cluster.name, ())))
+
+
+def _recovers_apart(cluster: Cluster) -> bool:
+    """Return whether the recovery after a refresh is a step of its own."""
+    return cluster.setup.is_today and cluster.rules.recovers_apart()
 
 
 def read_control_plane(cluster: Cluster) -> tuple[View, frozenset[VnodeId]]:
@@ -119,7 +126,7 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
     if own.read is None:
         cluster.detail(f"{name} gives up an older read")
     else:
-        is_one = is_recovering and not cluster.setup.is_today
+        is_one = is_recovering and not _recovers_apart(cluster)
         cluster.detail(f"{name} installs what it read{', and recovers' if is_one else ''}")
         begun = tuple(each.read for each in refreshes[name] if each.read is not None)
         place = next(at for at, each in enumerate(begun) if each is own.read)
@@ -137,7 +144,7 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
     left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
     cluster.set_callers(refreshes=left)
     cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
-    if is_recovering and cluster.setup.is_today:
+    if is_recovering and _recovers_apart(cluster):
         cluster.then(recover)
     elif is_recovering and own.read is not None:
         _recover_at_once(cluster)
@@ -156,9 +163,10 @@ def _read_with_later_commands(refresh: Refresh, journal: tuple[Command, ...]) ->
 def recover(cluster: Cluster) -> None:
     """Ask the primaries where the ranges end; today's Malachi skips this if it is asking now."""
     under_way = cluster.callers.recoveries
-    if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
-        return  # today's server runs one recovery at a time
-    number = _first_unused_number({number for name, number in under_way if name == cluster.name})
+    own = {number for name, number in under_way if name == cluster.name}
+    if cluster.setup.is_today and not cluster.rules.may_begin_task(len(own)):
+        return
+    number = _first_unused_number(own)
     cluster.set_callers(recoveries=under_way | {(cluster.name, number)})
     cluster.report(facts.RecoveryBegan(number))
     if cluster.setup.is_today:
@@ -285,33 +293,21 @@ def _recover_at_once(cluster: Cluster) -> None:
 
 
 def _durable_marks(cluster: Cluster) -> Ends:
-    """Return the offset up to which a majority holds each active segment that this node leads.
-
-    Ranges for which the frontend already knows such an offset (its durable mark) are left out.
-    """
+    """[TDY-11, TDY-12] Ask the replicas of some heads, and return how far a majority holds each."""
     found = []
-    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
-        is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
-        if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
-            answers = _replica_ends(cluster, segment_id, segment)
-            mark = cluster.rules.durable_mark(segment, answers)
-            cluster.emit(Measured(segment, answers, mark))
-            found.append((segment_id, mark))
+    for segment_id, segment in cluster.rules.heads_to_measure(cluster.front, acting_node(cluster)):
+        answers = _replica_ends(cluster, segment_id, segment)
+        mark = cluster.rules.durable_mark(segment, answers)
+        cluster.emit(Measured(segment, answers, mark))
+        found.append((segment_id, mark))
     return tuple(found)
 
 
 def _raise_durable_marks(cluster: Cluster, marks: Ends) -> None:
-    """Raise each range's durable mark: the offset up to which a majority holds its records.
-
-    If that offset is unknown, the range becomes unrecovered and is not served.
-    """
+    """[TDY-13] Give the frontend the results of `_durable_marks`."""
+    wait = cluster.rules.seed_unrecovered_range
     for (range_id, _), end in marks:
-        front = cluster.front
-        if end is None:
-            cluster.front = cluster.rules.seed_unrecovered_range(front, range_id, Sequence(0))
-        elif range_id not in front.unrecovered:
-            mark = max(end, front.durable.get(range_id, end))
-            cluster.front = replace(front, durable=front.durable.set(range_id, mark))
+        cluster.front = cluster.rules.recover_mark(wait, cluster.front, range_id, end)
 
 
 def _replica_ends(

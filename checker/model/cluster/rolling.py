@@ -114,8 +114,8 @@ def _sweep_lines(now: Situation) -> Lines:
 @act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?", "roll", _sweep_lines)
 def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) -> None:
     """[HEA-24] Request a roll of each head segment of a topic that has reached the given age."""
-    if cluster.setup.is_today and len(cluster.control.ring) == 1:
-        refresh_quietly(cluster)  # with one vnode, today's sweep sees only what its frontend lists
+    if cluster.setup.is_today and cluster.rules.sweeps_own_view(len(cluster.control.ring)):
+        refresh_quietly(cluster)  # its frontend then lists every head that the sweep finds
     name, limit, now = TopicName(topic or TOPIC), Millis(int(age or 0)), cluster.now
     # Beside a limit of age, the other topic has one too, which none of its heads has reached.
     limits = dict.fromkeys((TOPIC, OTHER) if age else (), Millis(now + 1))
@@ -207,7 +207,7 @@ def parent_answers(
     """Answer the fence of a split or merge, or fail if too few replicas hold the last records."""
     if not may_seal(cluster, _tail_of(roll, end)):
         cluster.report_reply(TIMEOUT, what="the reshape")
-    elif cluster.setup.is_today:
+    elif cluster.setup.is_today and cluster.rules.reshapes_at_once():
         parent_is_closed(cluster, parents, handled, roll, end, size)
     else:
         cluster.then(parent_is_closed, parents, handled, roll, end, size)
@@ -224,7 +224,7 @@ def parent_is_closed(
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
     if isinstance(reply, Refusal):
         cluster.report_reply(reply, is_overlapped=not cluster.is_atomic, what="the reshape")
-    elif cluster.setup.is_today:
+    elif cluster.setup.is_today and cluster.rules.reshapes_at_once():
         next_parent(cluster, parents, handled, True)
     else:
         cluster.then(next_parent, parents, handled, True)

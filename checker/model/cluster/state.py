@@ -220,7 +220,7 @@ class Setup:
     holes: frozenset[str] | None = None
     """The known holes whose triggers are reported; None for all."""
     is_today: bool = False
-    """Whether frontends are called as in today's Malachi (`calls/todays_rules.py`)."""
+    """Whether frontends are called as in today's Malachi (`reference/today.py`)."""
     has_instant_delivery: bool = True
     """Whether a message between brokers, or an order to one, arrives in the step that sends it."""
 

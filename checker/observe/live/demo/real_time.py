@@ -18,7 +18,6 @@ from malachi_model.checker.model.cluster import (
 )
 from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.model.cluster.consuming import read_copy
-from malachi_model.checker.model.cluster.leading import is_beyond_the_end
 from malachi_model.checker.model.cluster.state import Request, Setup, Task
 from malachi_model.checker.model.cluster.stepping import initial_parts
 from malachi_model.checker.model.promises import facts
@@ -285,7 +284,7 @@ class RunningCluster(Cluster):
         for front in sorted(BROKERS.keys() - self.halted):
             self.switch_to(front)
             if range_id in metadata_of(self.front.view, range_id.topic).ranges:
-                answers.append(is_beyond_the_end(self.front, range_id, cursor))
+                answers.append(self.rules.is_beyond_the_end(self.front, range_id, cursor))
         return bool(answers) and all(answers)
 
     def commit(self, front: str, topic: TopicName, group: Group, positions: Positions) -> None:

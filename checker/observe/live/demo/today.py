@@ -9,7 +9,7 @@ from itertools import count
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster import operating, producing, refreshing, rolling
-from malachi_model.checker.model.cluster.leading import leader_of
+from malachi_model.checker.model.cluster.leading import serving_frontend
 from malachi_model.checker.model.cluster.state import Request, rank_of
 from malachi_model.checker.observe.live.demo.real_time import (
     BROKERS,
@@ -61,7 +61,7 @@ class TodaysCluster(RunningCluster):
     ) -> tuple[vocabulary.Page, list[RangeId]]:
         """Read a page at the node that leads the range, which alone knows its horizon."""
         self.switch_to(front)
-        leader = leader_of(self.front, range_id) or front
+        leader = serving_frontend(self, range_id)
         if leader in self.halted:
             raise RequestError("unreachable")
         return super().read_page(leader, range_id, cursor, most)
