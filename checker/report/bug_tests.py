@@ -11,6 +11,7 @@ from importlib.resources import files
 
 from malachi_model.checker.model.findings.bugs import FIRST, Bug
 from malachi_model.checker.model.findings.today import status_of
+from malachi_model.checker.report.exunit.version_guard import version_guard
 
 RUN_BY_GENERATED_TESTS = {"Broker", "Metadata", "ReplicatedMetadata"}
 RUN_BY_SCENARIOS = {"Broker"}
@@ -29,7 +30,9 @@ def server_test_name(bug: Bug) -> str:
 def server_test(bug: Bug) -> str:
     """Return the text of a bug's test against Malachi's own servers, or nothing if it has none."""
     path = files(__package__) / "exunit" / "server_tests" / server_test_name(bug)
-    return path.read_text("utf-8") if path.is_file() else ""
+    if not path.is_file():
+        return ""
+    return version_guard(path.name, "BrokerServer") + path.read_text("utf-8")
 
 
 def reach_of_test(bug: Bug) -> str:

@@ -11,11 +11,13 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.findings.bugs import HOLES
+from malachi_model.checker.model.findings.bugs import BUGS, HOLES, source_of
 from malachi_model.checker.model.findings.today import STATUSES, status_of
+from malachi_model.checker.report.bug_tests import server_test
 from malachi_model.checker.report.exunit.elixir_files import HELPER
 from malachi_model.checker.report.exunit.elixir_steps import NoHelperError, body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import find_harmful_run
+from malachi_model.checker.report.exunit.version_guard import called_functions
 from tests.support.shared_searches import shared_with_commands
 
 pytestmark = pytest.mark.slow
@@ -116,6 +118,44 @@ def test_the_files_are_laid_out_as_the_formatter_does(checkout):
     done = in_checkout(checkout, "mix", "format", "--check-formatted", "test/holes/*.exs")
 
     assert done.returncode == 0, done.stderr
+
+
+@needs_elixir
+def test_the_version_guards_list_exactly_the_functions_that_the_files_call():
+    sources = sorted((ELIXIR.parents[1] / "checker/report/exunit").rglob("*.exs"))
+
+    done = in_checkout(ELIXIR, "elixir", "called_functions.exs", *sources)
+
+    called = {name: tuple(calls) for name, *calls in map(str.split, done.stdout.splitlines())}
+    assert called == {source.name: called_functions(source.name) for source in sources}
+
+
+@needs_elixir
+def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tmp_path):
+    shutil.copytree(checkout / "test", tmp_path / "test")
+    (tmp_path / "mix.exs").write_text(PROJECT, "utf-8")
+    (tmp_path / "lib").mkdir()
+    old_broker = "defmodule Malachi.Broker do\n def open(_), do: :ok\n def journal, do: :ok\nend"
+    (tmp_path / "lib" / "broker.ex").write_text(old_broker, "utf-8")
+
+    done = in_checkout(tmp_path, "mix", "test", "test/holes")
+
+    assert done.returncode == 1
+    assert done.stderr.count("Broker.journal/1") == 1
+    assert "Broker.open/1" not in done.stderr
+    assert source_of("Broker")[1][:8] in done.stderr
+    assert "failure" not in done.stdout
+
+
+@needs_elixir
+def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
+    (tmp_path / "test.exs").write_text(server_test(BUGS["expired-range"]), "utf-8")
+
+    done = in_checkout(tmp_path, "elixir", "test.exs")
+
+    assert done.returncode == 1
+    assert "BrokerServer.fetch_range/4" in done.stderr
+    assert source_of("BrokerServer")[1][:8] in done.stderr
 
 
 def test_each_hole_that_was_run_on_malachi_has_a_file(checkout):

@@ -10,6 +10,7 @@ from malachi_model.checker.model.findings.holes import Hole, repair_in_words
 from malachi_model.checker.model.findings.today import STATUSES, Status
 from malachi_model.checker.report.exunit.elixir_steps import body_lines, elixir_term
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.exunit.version_guard import version_guard
 
 HELPER = "holes_helper.exs"
 WIDTH = 98
@@ -38,7 +39,8 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
         for hole in HOLES
         if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
     }
-    return found | {HELPER: files(__package__).joinpath(HELPER).read_text("utf-8")}
+    helper = files(__package__).joinpath(HELPER).read_text("utf-8")
+    return found | {HELPER: version_guard(HELPER, "Broker") + helper}
 
 
 def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
