@@ -28,7 +28,7 @@ It also applies to differences from recorded results, and to state changes.
 """
 ROOM = 12
 """A counterexample with more state changes than this is printed in a shortened form."""
-OF_A_RUN = re.compile(r"\d+: (?:goes on(?: with message \d+)?(?:, but |: ))?")
+OF_A_RUN = re.compile(r"\d+: (?:goes on(?: with message \d+)?(?: for [^,:]+)?(?:, but |: ))?")
 """Matches the start of a label that only says where the step is in a script with `steps`."""
 
 

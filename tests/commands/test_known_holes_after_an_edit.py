@@ -79,7 +79,8 @@ def test_an_open_hole_does_not_excuse_the_harm_of_an_edit(copy):
 
     assert done.returncode == Exit.BROKEN
     assert "broken: no_acknowledged_record_is_hidden" in done.stdout
-    assert "--record-rules" in done.stdout
+    assert "violated only with your edit" in done.stdout
+    assert "--record" not in done.stdout
     assert copy.run("check", HALF_READ).returncode == Exit.OK
 
 
@@ -173,7 +174,8 @@ def test_the_verdict_of_one_run_in_a_file_does_not_outlive_the_recorded_rules(co
         done = copy.run("check", "run.toml")
 
     assert done.returncode == Exit.BROKEN
-    assert "--record-rules" in done.stdout
+    assert "violated only with your edit" in done.stdout
+    assert "--record" not in done.stdout
 
 
 def test_a_module_that_the_record_lacks_is_not_taken_from_the_edited_rules(copy):

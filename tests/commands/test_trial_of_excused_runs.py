@@ -30,7 +30,7 @@ def searched():
 @pytest.fixture
 def run(searched, monkeypatch):
     """A check after an edit, whose recorded rules do no harm at all."""
-    harmless = Replayed(frozenset(), frozenset(), is_same_run=True)
+    harmless = Replayed(frozenset(), frozenset(), is_same_run=True, partial_produces={})
     monkeypatch.setattr(experiments, "replay_on_recorded_rules", lambda _: harmless)
     for module in (check_run, check_recording, experiments):
         monkeypatch.setattr(module, "are_rules_edited", lambda: True)
@@ -75,6 +75,6 @@ def test_a_harm_that_outlives_the_repairs_counts_although_a_message_is_missing(m
     )
     replay = SimpleNamespace(repairs=frozenset(), play=lambda: repaired)
     replay._replace = lambda **_: replay
-    excused = experiments.Excused(replay, harms, frozenset({"late-move"}), frozenset())
+    excused = experiments.Excused(replay, harms, frozenset({"late-move"}), frozenset(), {})
 
     assert experiments.wrongly_excused(excused) == harms

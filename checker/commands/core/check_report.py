@@ -502,8 +502,7 @@ def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
     from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
 
     if invariant in unexcused_invariants(scope):
-        yield "  This run triggers a known bug, but the invariant is violated only with your edit."
-        yield "  If the edit changes a known bug on purpose: malachi-model check --record-rules"
+        yield "  This bug is new: in this run, the invariant is violated only with your edit."
 
 
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:

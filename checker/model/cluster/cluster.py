@@ -45,6 +45,7 @@ from malachi_model.checker.model.cluster.state import (
     Surroundings,
     Task,
     Wipe,
+    segment_in,
     segment_name,
 )
 from malachi_model.checker.model.promises import facts
@@ -172,6 +173,8 @@ class Cluster:
         """The number of points so far at which `fault_at` could have injected a fault."""
         self.possible: list[str] = []
         """The phrase of each fault that was considered so far."""
+        self._endangered: list[tuple[str, SegmentId | None]] = []
+        """The faults that the current task has considered, each with the segment concerned."""
         self.has_failed = False
         self._has_lost = False
         """Whether a copy or the listing of a segment may have lost a record in this step."""
@@ -185,6 +188,7 @@ class Cluster:
         """Run a task; if its frontend has restarted since, drop it unless it is an `@arrival`."""
         self.switch_to(task.front)
         self.monitors.begin_step()
+        self._endangered = []
         self.has_sender_restarted = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
         )
@@ -322,11 +326,12 @@ class Cluster:
         else:
             self.later(task, *given, **named)
 
-    def is_delivered(self, broker: Broker, what: str) -> bool:
-        """Return whether the order to do `what` reaches a broker. A fault may be injected here."""
+    def is_delivered(self, broker: Broker, verb: str, segment_id: SegmentId) -> bool:
+        """Return whether an order about a segment reaches a broker. A fault may hit it here."""
         if self.setup.has_instant_delivery:
             return True
-        if self.is_up(broker) and not self.injects_fault("followers", f"the order misses {broker}"):
+        what, fault = f"{verb} {segment_name(segment_id)}", f"the order misses {broker}"
+        if self.is_up(broker) and not self.injects_fault("followers", fault, segment_id):
             self.detail(f"the order to {what} reaches {broker}")
             return True
         self.detail(f"{broker} never gets the order to {what}")
@@ -334,14 +339,18 @@ class Cluster:
         self.emit(Missed(broker))
         return False
 
-    def injects_fault(self, kind: str, phrase: str) -> bool:
+    def injects_fault(self, kind: str, phrase: str, segment_id: SegmentId | None = None) -> bool:
         """Return whether the fault `phrase`, of this `kind`, is injected here; if so, report it.
 
         The search repeats the step once for each call of this method, with the fault at that call.
+        `segment_id` is the segment that the endangered message is about, if it is about one.
         """
         self.possible.append(phrase)
-        if self.scripted and (asked := self.last_fault_phrase()) in self.scripted:
-            self.scripted.remove(asked)
+        self._endangered.append((phrase, segment_id))
+        if self.scripted and (named := self.last_fault_by_segment()) in self.scripted:
+            self.scripted.remove(named)
+        elif self.scripted and (numbered := self.last_fault_phrase()) in self.scripted:
+            self.scripted.remove(numbered)
         elif kind in self.setup.unreliable and self.is_fault_chosen(kind):
             self.say(phrase)
         else:
@@ -354,6 +363,14 @@ class Cluster:
         """Return a script's words for the fault last considered, such as `a read fails (2)`."""
         phrase = self.possible[-1]
         count = self.possible.count(phrase)
+        return phrase if count == 1 or phrase in self.scripted else f"{phrase} ({count})"
+
+    def last_fault_by_segment(self) -> str:
+        """Return the fault last considered with what it hits, as in `a read fails for r1.s0`."""
+        phrase, segment_id = last = self._endangered[-1]
+        if segment_id is not None:
+            phrase += f" for {segment_name(segment_id)}"
+        count = self._endangered.count(last)
         return phrase if count == 1 or phrase in self.scripted else f"{phrase} ({count})"
 
     def is_fault_chosen(self, _kind: str) -> bool:
@@ -406,16 +423,17 @@ class Cluster:
         The reference calls this as its `command_fun`. A fault may hit the command or the reply.
         """
         tag, failure = command.tag, None
-        if self.injects_fault("commands", f"{tag} is lost"):
+        segment_id = segment_in([command])
+        if self.injects_fault("commands", f"{tag} is lost", segment_id):
             failure = Failed("lost")
-        elif self.injects_fault("replies", f"{tag} gets no answer"):
+        elif self.injects_fault("replies", f"{tag} gets no answer", segment_id):
             failure = Failed("unanswered")
             self.apply(command, self.name)
-        elif self.injects_fault("replies", f"{tag} gets a garbled answer"):
+        elif self.injects_fault("replies", f"{tag} gets a garbled answer", segment_id):
             self.report_disruption()
             self.emit(Replied(command, Unexpected("garbled"), held, held, False))
             return held, Unexpected("garbled")
-        elif self.injects_fault("late commands", f"{tag} is late"):
+        elif self.injects_fault("late commands", f"{tag} is late", segment_id):
             failure = TIMEOUT
             self.later(command_lands, command, self.version_for(command))
         if failure is not None:
@@ -424,7 +442,7 @@ class Cluster:
             return held, failure
         version = self.version_for(command)
         came, reply = self._exchange(held, command)
-        if self.injects_fault("duplicates", f"{tag} is duplicated"):
+        if self.injects_fault("duplicates", f"{tag} is duplicated", segment_id):
             self.later(command_lands, command, version)
         self.emit(Replied(command, reply, held, came, True))
         return came, reply
@@ -630,7 +648,7 @@ def wipe_arrives(
     cluster: Cluster, segment_id: SegmentId, broker: Broker, start: Offset | None
 ) -> None:
     """If the request is delivered, let a broker delete its copy of a deleted topic's segment."""
-    if not cluster.is_delivered(broker, f"wipe {segment_name(segment_id)}"):
+    if not cluster.is_delivered(broker, "wipe", segment_id):
         return
     if broker in cluster.copies(segment_id):
         cluster.emit(Wiped(segment_id, broker))

@@ -234,7 +234,7 @@ def read_copy(
     if not cluster.is_up(broker):
         cluster.emit(Served(segment_id, offset, UNAVAILABLE, has_copy=True))
         return UNAVAILABLE
-    if cluster.injects_fault("reads", "a read fails"):
+    if cluster.injects_fault("reads", "a read fails", segment_id):
         return UNAVAILABLE
     copies, listed = cluster.copies(segment_id), segment_entry(cluster.front.view, segment_id)
     if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:

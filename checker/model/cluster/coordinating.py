@@ -154,7 +154,7 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
     segment_id, broker, start = asked[0]
     if not cluster.is_up(broker):
         cluster.say(f"{COORDINATOR} finds {broker} down")
-    elif cluster.injects_fault("fences", f"the fence does not reach {broker}"):
+    elif cluster.injects_fault("fences", f"the fence does not reach {broker}", segment_id):
         cluster.report_disruption()
     else:
         answer = FenceAnswer(broker, *cluster.fence_copy(COORDINATOR, segment_id, broker, start))

@@ -80,7 +80,7 @@ def cut_overruns(cluster: Cluster) -> None:
 def cut_arrives(cluster: Cluster, order: Overrun) -> None:
     """Let a broker truncate its copy of a segment at the sealed edge, unless the order is lost."""
     log = cluster.copies(order.segment_id).get(order.broker)
-    is_delivered = cluster.is_delivered(order.broker, f"cut {segment_name(order.segment_id)}")
+    is_delivered = cluster.is_delivered(order.broker, "cut", order.segment_id)
     if is_delivered and log is not None:
         cluster.set_copy("drop", order.segment_id, order.broker, cluster.rules.cut(log, order.edge))
 
@@ -137,7 +137,9 @@ def copy_arrives(
     cluster: Cluster, work: Healing, seen: Segment, whole: tuple[Broker, ...], copy: Log
 ) -> None:
     """Let the new replica store its copy, if it can. `seen` is the segment before the move."""
-    if cluster.is_up(work.spare) and not cluster.injects_fault("followers", "the copying fails"):
+    if cluster.is_up(work.spare) and not cluster.injects_fault(
+        "followers", "the copying fails", work.segment_id
+    ):
         if with_move := cluster.rules.with_move:
             old = cluster.copies(work.segment_id).get(work.spare)
             copy = with_move(copy, old, repairs.next_move(seen))
@@ -173,7 +175,7 @@ def name_the_replica(cluster: Cluster, work: Healing, seen: Segment) -> None:
 def clearing_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker, move: int) -> None:
     """Let a broker delete its copy of a moved replica, unless a later move put it there."""
     may_clear = cluster.rules.may_clear
-    if not cluster.is_delivered(broker, f"delete its old copy of {segment_name(segment_id)}"):
+    if not cluster.is_delivered(broker, "delete its old copy of", segment_id):
         return
     is_obeyed = may_clear is None or may_clear(cluster.copies(segment_id).get(broker), move)
     cluster.emit(Cleared(segment_id, broker, move, is_obeyed))

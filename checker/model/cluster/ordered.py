@@ -5,6 +5,7 @@
     1: goes on, but the batch is lost
 
 A number names an act. `goes on` delivers its oldest message, and `goes on with message 2` the next.
+`goes on for r1.s0` counts only the messages about that segment, and a fault may name one likewise.
 After the last step, the remaining messages arrive in the order of their sending, and the open
 search's audit ends the run.
 """
@@ -27,7 +28,7 @@ from malachi_model.checker.model.cluster.scripts import GOES_ON, STEP, parse_tas
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.situation import Situation, Used
 from malachi_model.checker.model.cluster.space import Move, Option, State
-from malachi_model.checker.model.cluster.state import Task
+from malachi_model.checker.model.cluster.state import Task, segment_in, segment_name
 from malachi_model.checker.model.cluster.stepping import Node, Parts, Sent, Stepper
 from malachi_model.checker.search.model import Guard
 
@@ -56,9 +57,13 @@ class RunStep(NamedTuple):
     message: int = 1
     """Which of the act's messages under way arrives, counted from the oldest."""
     faults: tuple[str, ...] = ()
+    segment: str = ""
+    """If it is set, `message` counts only the messages about the segment of this name."""
 
     def __str__(self) -> str:
         goes_on = f"goes on with message {self.message}" if self.message > 1 else "goes on"
+        if self.segment:
+            goes_on += f" for {self.segment}"
         what = self.line or goes_on
         return f"{self.act}: {what}" + (f", but {' and '.join(self.faults)}" if self.faults else "")
 
@@ -67,16 +72,43 @@ class RunStep(NamedTuple):
         if self.line:
             task = parse_task(self.line, is_atomic=False)
         else:
-            own = [at for at, each in enumerate(messages) if each.words == str(RunStep(self.act))]
+            own = self._candidates(messages)
             task = Task(nothing_arrives.__name__, "f1", ())
             for at in own[self.message - 1 : self.message]:
                 task, messages = messages[at], messages[:at] + messages[at + 1 :]
         return task._replace(words=str(self), fault=" and ".join(self.faults)), messages
 
+    def _candidates(self, messages: Tasks) -> list[int]:
+        """Return the indices of the messages among which this step's number `message` counts."""
+        words = str(RunStep(self.act))
+        return [
+            index
+            for index, message in enumerate(messages)
+            if message.words == words and (not self.segment or _segment_of(message) == self.segment)
+        ]
+
+    def by_segment(self, messages: Tasks) -> "RunStep":
+        """Return this step with its message named by its segment, if it could be another's."""
+        if self.line:
+            return self
+        own = self._candidates(messages)
+        segments = [_segment_of(messages[index]) for index in own]
+        if len(set(segments)) <= 1 or self.message > len(own):
+            return self
+        if not (segment := segments[self.message - 1]):
+            return self
+        return self._replace(segment=segment, message=segments[: self.message].count(segment))
+
     def tag_messages(self, sent: Sequence[Task]) -> Tasks:
         """Return the messages `sent`, each labelled with the number of this step's act."""
         words = str(RunStep(self.act))
         return tuple(each._replace(words=words) for each in sent)
+
+
+def _segment_of(message: Task) -> str:
+    """Return the name of the segment that a message is about, or an empty string."""
+    segment_id = segment_in(message.given)
+    return "" if segment_id is None else segment_name(segment_id)
 
 
 @lru_cache(1 << 12)
@@ -86,7 +118,7 @@ def parse_step(text: str) -> RunStep:
     assert said is not None, "it is a step"
     faults = tuple(said["faults"].split(" and ")) if said["faults"] else ()
     if going := GOES_ON.fullmatch(said["what"]):
-        return RunStep(int(said["act"]), "", int(going[1] or 1), faults)
+        return RunStep(int(said["act"]), "", int(going[1] or 1), faults, going[2] or "")
     return RunStep(int(said["act"]), said["what"], 1, faults)
 
 

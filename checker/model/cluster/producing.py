@@ -174,7 +174,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
         reply: ReplicateReply | None = _deliver_batch(cluster, sent)
     else:
         reply = TIMEOUT if _is_lost(cluster, sent) else _append_and_forward(cluster, request, sent)
-    if cluster.injects_fault("duplicates", "the batch is duplicated"):
+    if cluster.injects_fault("duplicates", "the batch is duplicated", sent.segment_id):
         cluster.later(batch_arrives_again, request, sent)
     if reply is not None:
         cluster.then(batch_is_answered, request, sent, reply)
@@ -218,7 +218,7 @@ def batch_reaches_follower(
     """
     segment_id, names = sent.segment_id, records_text(sent.records)
     old = cluster.copies(segment_id).get(follower)
-    is_reached = _reaches_follower(cluster, sent.primary, follower)
+    is_reached = _reaches_follower(cluster, sent, follower)
     log, reply = calling.append_at_follower(
         cluster.rules.append_with_quorum, sent, before, follower, old, is_reached=is_reached
     )
@@ -235,15 +235,15 @@ def batch_reaches_follower(
         return
     cluster.set_callers(appends=appends.delete(key))
     answer = reply if cluster.rules.is_quorum(holders, sent.replica_set) else NO_QUORUM
-    is_lost = cluster.injects_fault("batches", "the answer is lost")
+    is_lost = cluster.injects_fault("batches", "the answer is lost", sent.segment_id)
     cluster.then(batch_is_answered, request, sent, TIMEOUT if is_lost else answer)
 
 
-def _reaches_follower(cluster: Cluster, primary: Broker, follower: Broker) -> bool:
+def _reaches_follower(cluster: Cluster, sent: Dispatch, follower: Broker) -> bool:
     """Return whether a primary's message reaches a follower. A fault may be injected here."""
-    if primary in cluster.surroundings.isolated or not cluster.is_up(follower):
+    if sent.primary in cluster.surroundings.isolated or not cluster.is_up(follower):
         return False
-    return not cluster.injects_fault("followers", f"it misses {follower}")
+    return not cluster.injects_fault("followers", f"it misses {follower}", sent.segment_id)
 
 
 @message
@@ -346,7 +346,9 @@ def _deliver_batch(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
     if _is_lost(cluster, sent):
         return TIMEOUT
     reply = _append_batch(cluster, sent, _reached_followers(cluster, sent))
-    if not isinstance(reply, Sealed) and cluster.injects_fault("batches", "the answer is lost"):
+    if not isinstance(reply, Sealed) and cluster.injects_fault(
+        "batches", "the answer is lost", sent.segment_id
+    ):
         return TIMEOUT
     return reply
 
@@ -356,7 +358,7 @@ def _is_lost(cluster: Cluster, sent: Dispatch) -> bool:
     if not cluster.is_up(sent.primary):
         cluster.say(f"{records_text(sent.records)} finds {sent.primary} down")
         return True
-    return cluster.injects_fault("batches", "the batch is lost")
+    return cluster.injects_fault("batches", "the batch is lost", sent.segment_id)
 
 
 def _append_batch(
@@ -398,9 +400,9 @@ def _reached_followers(cluster: Cluster, sent: Dispatch) -> frozenset[Broker]:
     followers = [each for each in sent.replica_set if each != sent.primary]
     if not followers or sent.primary in cluster.surroundings.isolated:
         return frozenset()
-    if cluster.injects_fault("followers", "it misses every follower"):
+    if cluster.injects_fault("followers", "it misses every follower", sent.segment_id):
         return frozenset()
-    return frozenset(each for each in followers if _reaches_follower(cluster, sent.primary, each))
+    return frozenset(each for each in followers if _reaches_follower(cluster, sent, each))
 
 
 def _copies_after_append(cluster: Cluster, sent: Dispatch, reached: frozenset[Broker]) -> Appending:

@@ -171,5 +171,5 @@ def removal_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker) -> 
     removals = [*cluster.callers.removals]
     removals.remove((segment_id, broker))
     cluster.set_callers(removals=tuple(removals))
-    if cluster.is_delivered(broker, f"delete {segment_name(segment_id)}"):
+    if cluster.is_delivered(broker, "delete", segment_id):
         cluster.remove(segment_id, (broker,))

@@ -43,7 +43,9 @@ def send_fences(cluster: Cluster) -> None:
 @arrival
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
-    if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence fails"):
+    if not _can_fence(cluster, roll) or cluster.injects_fault(
+        "fences", "the fence fails", roll.segment_id
+    ):
         _fail_fence(cluster, roll)
     elif closed := _fence_primary(cluster, cluster.name, roll):
         write_back(cluster, [_tail_of(roll, closed[0])], primary_answers, roll, *closed)
@@ -58,7 +60,9 @@ def primary_answers(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -
         _fail_fence(cluster, roll)
         return
     cluster.then(fence_is_answered, roll, end, size)
-    is_duplicated = cluster.injects_fault("duplicates", "the fence is answered twice")
+    is_duplicated = cluster.injects_fault(
+        "duplicates", "the fence is answered twice", roll.segment_id
+    )
     if is_duplicated and not cluster.has_sender_restarted:
         cluster.later(fence_is_answered, roll, end, size)
 
@@ -95,10 +99,12 @@ def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize)
 
 def _fence_primary(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | None:
     """Let `who` fence a roll's primary. Return the copy's end and size, or None if unanswered."""
-    if not _can_fence(cluster, roll) or cluster.injects_fault("fences", "the fence is lost"):
+    if not _can_fence(cluster, roll) or cluster.injects_fault(
+        "fences", "the fence is lost", roll.segment_id
+    ):
         return None
     closed = cluster.fence_copy(who, roll.segment_id, roll.primary, roll.start_offset)
-    if cluster.injects_fault("fences", "the fence gets no answer"):
+    if cluster.injects_fault("fences", "the fence gets no answer", roll.segment_id):
         cluster.report_disruption()
         return None
     return closed

@@ -21,7 +21,7 @@ followed by the description of a fault.
 
 STEP = re.compile(r"(?P<act>\d{1,6}): (?P<what>.+?)(?:, but (?P<faults>.+))?")
 """The regex for a line of `steps`: the number of an act, and a script line or `GOES_ON`."""
-GOES_ON = re.compile(r"goes on(?: with message ([1-9]\d{0,3}))?")
+GOES_ON = re.compile(r"goes on(?: with message ([1-9]\d{0,3}))?(?: for (r\d+\.s\d+(?: of \w)?))?")
 
 Tasks = tuple[Task, ...]
 

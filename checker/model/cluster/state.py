@@ -4,6 +4,7 @@ The state changes by *acts*: what a client, an operator or a timer starts. A *sc
 `f1 produces a0`, names an act, and its later steps are *messages*. `cluster.py` has an example.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -95,6 +96,12 @@ def segment_name(segment_id: SegmentId) -> str:
     """Return a segment's name: `r0.s1` in the default topic, `r0.s1 of u` in a topic `u`."""
     (topic, seq), number = segment_id
     return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
+
+
+def segment_in(values: Iterable[object]) -> SegmentId | None:
+    """Return the first segment that the arguments of a message name, or None."""
+    named = (getattr(value, "segment_id", value) for value in values)
+    return next((name for name in named if isinstance(name, SegmentId)), None)
 
 
 def racks_named(names: str) -> Map[Broker, Attributes]:

@@ -84,7 +84,7 @@ def tail_arrives(cluster: Cluster, sent: Transfer) -> None:
     """Let a replica add the records that it lacks, unless a fault prevents the transfer."""
     if not cluster.is_up(sent.target) or sent.source in cluster.surroundings.isolated:
         return
-    if cluster.injects_fault("followers", f"the tail misses {sent.target}"):
+    if cluster.injects_fault("followers", f"the tail misses {sent.target}", sent.segment_id):
         cluster.report_disruption()
         return
     old = cluster.copies(sent.segment_id).get(sent.target, Log(sent.log.start))

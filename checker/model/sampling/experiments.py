@@ -27,9 +27,15 @@ from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.sampling.footprints import (
+    PartialProduces,
+    have_stopped_alike,
+    partial_produces,
+)
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.replaying import (
     Replay,
+    Replayed,
     replay_of,
     replay_on_recorded_rules,
 )
@@ -47,6 +53,7 @@ class Excused(NamedTuple):
     """The holes that excuse them."""
     doubted: frozenset[str]
     """The invariants of the rules that broke on the way: see `Player.doubted`."""
+    partial_produces: PartialProduces
 
 
 def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
@@ -56,7 +63,8 @@ def excused_in(player: Player, tolerance: Tolerance) -> Excused | None:
     if not (harms or player.doubted):
         return None
     replay = replay_of(script_of(player), player.rules, is_traced=bool(player.doubted))
-    return Excused(replay, harms, frozenset().union(*by_harm.values()), player.doubted)
+    holes = frozenset[str]().union(*by_harm.values())
+    return Excused(replay, harms, holes, player.doubted, partial_produces(player.footprints))
 
 
 def wrongly_excused(excused: Excused | None) -> frozenset[str]:
@@ -68,7 +76,7 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     if before is not None and before.broken & excused.harms:
         return frozenset()
     # The recorded rules could not play this run to its end, so the replay tells nothing.
-    if before is None or before.broken or not before.is_same_run:
+    if before is None or before.broken or not _is_same_run(before, excused):
         return _surviving_the_repairs(excused)
     # The recorded rules have played the same run without harm, so the edit is the suspect.
     if not (new := excused.harms | (excused.doubted - before.doubted)):
@@ -79,6 +87,12 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     if further is None or further.broken:
         return _surviving_the_repairs(excused)
     return new - further.doubted
+
+
+def _is_same_run(before: Replayed, excused: Excused) -> bool:
+    """Return whether a replay had the run's messages and faults, and stored the same batches."""
+    is_alike = have_stopped_alike(before.partial_produces, excused.partial_produces)
+    return before.is_same_run and is_alike
 
 
 def _with_more_reads(script: Script) -> Script:

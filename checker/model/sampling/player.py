@@ -26,9 +26,11 @@ from malachi_model.checker.model.cluster.stepping import configuration_of, initi
 from malachi_model.checker.model.invariants.of_repairs import repair_verdicts
 from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.promises.observer import Observer, editable_copies
+from malachi_model.checker.model.sampling.footprints import Footprint
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.support.errors import FailedRun, ModelError
 from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.vocabulary import SegmentId
 
 if TYPE_CHECKING:
     from malachi_model.spec.answers import Answer
@@ -107,6 +109,8 @@ class Player(Cluster):
         self._is_hit: Callable[[str], bool] | None = None
         self._drawn: list[str] = []
         """The faults that were injected at random into the last step."""
+        self.footprints: list[Footprint] = []
+        """One for each played step, and then one for each act of the audit."""
 
     @property
     def current(self) -> str:
@@ -139,11 +143,13 @@ class Player(Cluster):
     def play(self, step: RunStep, is_hit: Callable[[str], bool] | None = None) -> None:
         """Run and check one step. `is_hit(kind)` decides whether to inject an unscripted fault."""
         self._running = step
-        task, self.messages = step.take_task(self.messages)
+        in_flight = self.messages
+        task, self.messages = step.take_task(in_flight)
         # An atomic act meets only the faults that its line names.
         self._is_hit = None if task.is_whole else is_hit
         self.reached.add(task.name)
         self.messages += step.tag_messages(self.run_and_judge(task))
+        self.footprints[-1].in_flight = in_flight
         # The step asked for a fault that had no chance to happen, or for a message not in flight.
         if self.scripted or task.name == nothing_arrives.__name__:
             self.unmet.setdefault(step, tuple(dict.fromkeys(self._chances_met)))
@@ -175,6 +181,16 @@ class Player(Cluster):
             if self.broken:
                 return
 
+    def injects_fault(self, kind: str, phrase: str, segment_id: SegmentId | None = None) -> bool:
+        """Return whether a fault hits here, and note in the step's footprint what it would hit."""
+        footprint = self.footprints[-1]
+        if segment_id is not None:
+            footprint.segments.add(segment_id)
+        is_hit = super().injects_fault(kind, phrase, segment_id)
+        if is_hit:
+            footprint.faults.append(self.last_fault_by_segment())
+        return is_hit
+
     def is_fault_chosen(self, kind: str) -> bool:
         """Return whether a fault of this kind hits here, and note it for the run's script."""
         if self._is_hit is None or not self._is_hit(kind):
@@ -186,7 +202,9 @@ class Player(Cluster):
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run one task, store the violated invariants in `broken`, and return the sent messages."""
         before, self._drawn = tuple(self.parts), []
+        self.footprints.append(Footprint())
         self._chances_met = perform_step(self, task)
+        self.footprints[-1].facts = self.facts
         if self.begun is not None:
             faults = " and ".join(filter(None, (task.fault, *self._drawn)))
             self.begun.append(Begun(len(self.played), before, task._replace(fault=faults)))

@@ -22,6 +22,7 @@ from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.checker.model.calls.rules import RAFT, Rules
 from malachi_model.checker.model.calls.todays_rules import OF_TODAY, with_todays_behaviour
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.support.output import complain
@@ -65,6 +66,7 @@ class Replayed(NamedTuple):
     doubted: frozenset[str]
     is_same_run: bool
     """Whether each message and each fault of the script came about."""
+    partial_produces: PartialProduces
 
 
 def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
@@ -132,4 +134,9 @@ def _replayed(replay: Replay) -> Replayed | None:
         player = replay.play()
     except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer
         return None
-    return Replayed(player.broken, player.doubted, is_same_run=not player.unmet)
+    return Replayed(
+        player.broken,
+        player.doubted,
+        is_same_run=not player.unmet,
+        partial_produces=partial_produces(player.footprints),
+    )

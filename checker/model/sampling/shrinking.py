@@ -18,6 +18,7 @@ from malachi_model.checker.model.cluster.ordered import RunStep
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered
+from malachi_model.checker.model.sampling.footprints import named_steps
 from malachi_model.checker.model.sampling.player import Played, Player
 from malachi_model.checker.support.shrinking import Shrinker
 
@@ -197,7 +198,7 @@ def _act_variants(steps: Steps, act: int) -> Iterator[Steps]:
 
 def script_of(player: Player) -> Script:
     """Return the script that repeats a run, with its acts numbered from 1."""
-    steps = [played.step for played in player.played]
+    steps = named_steps([played.step for played in player.played], player.footprints)
     in_order = dict.fromkeys(step.act for step in steps)
     new_numbers = {act: number for number, act in enumerate(in_order, 1)}
     lines = tuple(str(step._replace(act=new_numbers[step.act])) for step in steps)

@@ -54,7 +54,7 @@ from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import ByteSize, Millis
+from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
 
 WINDOW = Millis(60)
 """How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
@@ -353,7 +353,7 @@ class Simulation(Traced):
         is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
         return is_hit and self._action is not None and fault in self._action.faults
 
-    def injects_fault(self, kind: str, phrase: str) -> bool:
+    def injects_fault(self, kind: str, phrase: str, segment_id: SegmentId | None = None) -> bool:
         """Decide at random whether a fault happens; if so, add it to the run's description."""
         if self.is_atomic or kind not in CHANCES or not self._draw_fault(*CHANCES[kind]):
             return False
@@ -362,7 +362,7 @@ class Simulation(Traced):
         self.note(f"at {self.name}, {phrase}")
         self.scripted.append(phrase)
         self.say(phrase)
-        return super().injects_fault(kind, phrase)
+        return super().injects_fault(kind, phrase, segment_id)
 
     # Calls and steps
 
