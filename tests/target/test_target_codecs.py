@@ -9,10 +9,10 @@ from typing import Literal, NewType, Union, get_args, get_origin
 import pytest
 from jsonschema import Draft202012Validator
 
-from malachi_model.checker.conform.roles.envelopes import role_schema
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.network import codecs
 from malachi_model.checker.model.network.codecs import BRIEF, WIRE, Step, alternatives
+from malachi_model.checker.model.network.envelopes import role_schema
 from malachi_model.checker.model.network.simulator.actions import MessageId
 from malachi_model.checker.model.network.simulator.nodes import Event, Layout
 from malachi_model.reference.target.messages import Holds, Message, Operation, Result, Send

@@ -17,12 +17,12 @@ from malachi_model.checker.conform.pipes_and_sockets import (
 from malachi_model.checker.conform.reports.summary import shell_command
 from malachi_model.checker.conform.roles.durability import fault_injection as durability
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.programs import (
     Process,
 )
 from malachi_model.checker.conform.roles.serving import RoleServer
 from malachi_model.checker.conform.selection import name_matches
+from malachi_model.checker.model.network.envelopes import RECEIVED
 from malachi_model.checker.support.exits import CommandError, unknown_name
 
 

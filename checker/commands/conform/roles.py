@@ -1,6 +1,5 @@
 """What `conform run`, `serve` and `init` do with `--role`."""
 
-import sys
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -29,7 +28,6 @@ from malachi_model.checker.conform.roles.programs import (
     RevisionError,
 )
 from malachi_model.checker.conform.roles.saved_steps import check_message_ids
-from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play, Trial
 from malachi_model.checker.conform.selection import name_matches
 from malachi_model.checker.model.calls.terms import MalformedError
@@ -41,15 +39,10 @@ from malachi_model.checker.model.cases.case_files import (
 )
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
-from malachi_model.checker.model.defects.target.catalogue import (
-    TARGET_DEFECTS,
-    defect_roles_in,
-    target_defect_named,
-)
 from malachi_model.checker.model.network.simulator.actions import Elapse, Restart
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import (
@@ -462,22 +455,3 @@ def markdown_report(conclusion: Conclusion, report: Sequence[str]) -> str:
 def role_options(given: Mapping[str, Any]) -> RoleOptions:
     """Collect the options of `conform run --role`."""
     return RoleOptions(**{name: given[name] for name in RoleOptions.__dataclass_fields__})
-
-
-def serve_as(role: str, wrong: str | None, revision: int | None) -> None:
-    """Run the reference of a role on standard input and output, perhaps with a defect."""
-    roles, revision = None, revision or LATEST
-    if wrong is not None:
-        defect = target_defect_named(wrong)
-        if defect is None or defect.role != role:
-            names = [each.name for each in TARGET_DEFECTS if each.role == role]
-            listing = "malachi-model defects --protocol target"
-            raise unknown_name(f"defect of the {role}", wrong, names, listing)
-        roles = defect_roles_in(revision, defect)
-        if roles is None:
-            raise CommandError(f"revision {revision} has no defect {wrong}: leave --revision out")
-    try:
-        server = RoleServer(role, roles, revision, syncs=role in WORKLOADS)
-        serve_role(server, sys.stdin.buffer, sys.stdout.buffer)
-    except MalformedError as error:
-        raise CommandError(f"standard input, {error}") from None

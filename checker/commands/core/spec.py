@@ -186,7 +186,7 @@ MADE = {
     "protocol": "malachi_model.checker.conform.messages:protocol_schema",
     "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
     "target": "malachi_model.checker.model.network.codecs:target_schema",
-    "role": "malachi_model.checker.conform.roles.envelopes:role_schema",
+    "role": "malachi_model.checker.model.network.envelopes:role_schema",
 }
 """The schemas that are generated from types, each with its generating function."""
 SHARED = "shared.json"

@@ -15,8 +15,8 @@ from malachi_model.checker.conform.pipes_and_sockets import (
     start_over_tcp,
 )
 from malachi_model.checker.conform.reports.summary import PROGRAM, shell_command
-from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.roles.programs import ProgramError, Programs
+from malachi_model.checker.model.network.envelopes import RECEIVED
 
 MOST_START_MS = 10_000
 """A hint is not worth a second long wait for an adapter that hangs."""

@@ -11,7 +11,9 @@ from typing import NamedTuple, Protocol
 from malachi_model.checker.conform.channel import ChannelError, Line, StrayOutputError
 from malachi_model.checker.conform.messages import Limits, Message
 from malachi_model.checker.conform.pipes_and_sockets import StartError, describe_exit_code
-from malachi_model.checker.conform.roles.envelopes import (
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.envelopes import (
     Answer,
     Flush,
     Init,
@@ -20,8 +22,6 @@ from malachi_model.checker.conform.roles.envelopes import (
     read_answer,
     revision_in,
 )
-from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.invariants.truth import segment_name
 from malachi_model.checker.model.network.playing.stage import small_layout
 from malachi_model.checker.model.network.simulator.nodes import Event, Node, first_nodes

@@ -2,10 +2,10 @@
 
 from collections.abc import Collection, Mapping
 
-from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import Script
 from malachi_model.checker.model.network.codecs import Step, alternatives, message_id_text
+from malachi_model.checker.model.network.envelopes import RECEIVED
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.service import CLIENTS, READER, WRITER, Serve
 from malachi_model.checker.model.network.simulator.actions import (

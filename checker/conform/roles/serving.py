@@ -7,8 +7,15 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, Any
 
-from malachi_model.checker.conform.roles.cached_codecs import CachedCodecs
-from malachi_model.checker.conform.roles.envelopes import (
+from malachi_model.checker.model.calls.terms import (
+    MalformedError,
+    parse_json_line,
+    to_json_bytes,
+    to_json_line,
+)
+from malachi_model.checker.model.network.cached_codecs import CachedCodecs
+from malachi_model.checker.model.network.codecs import field_types
+from malachi_model.checker.model.network.envelopes import (
     RECEIVED,
     Init,
     Line,
@@ -17,13 +24,6 @@ from malachi_model.checker.conform.roles.envelopes import (
     read_event,
     revision_in,
 )
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    parse_json_line,
-    to_json_bytes,
-    to_json_line,
-)
-from malachi_model.checker.model.network.codecs import field_types
 from malachi_model.checker.model.network.simulator.nodes import Node, Roles, roles_in
 from malachi_model.checker.model.network.simulator.revisions import LATEST, class_in
 from malachi_model.reference.target import store, vnode

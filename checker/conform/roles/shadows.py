@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Generic, TypeVar
 
-from malachi_model.checker.conform.roles.envelopes import body_of
 from malachi_model.checker.conform.roles.monitors import ClauseError, ProgramNode
 from malachi_model.checker.conform.roles.programs import event_text
 from malachi_model.checker.model.calls.terms import Term, to_json_bytes
+from malachi_model.checker.model.network.envelopes import body_of
 from malachi_model.checker.model.network.simulator.nodes import Event, roles_in
 from malachi_model.checker.model.network.simulator.revisions import FIRST
 from malachi_model.checker.model.network.wording import envelope_text

@@ -3,9 +3,9 @@
 from string import Template
 from typing import get_args
 
-from malachi_model.checker.conform.roles.envelopes import RECEIVED
 from malachi_model.checker.conform.skeletons import shipped_text
 from malachi_model.checker.model.network.codecs import field_types
+from malachi_model.checker.model.network.envelopes import RECEIVED
 from malachi_model.reference.target.events import Damage, Start, Tick
 
 METHOD = '''

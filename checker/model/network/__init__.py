@@ -11,6 +11,6 @@ roles nothing. Each folder builds on those above it in this list:
 - `scopes` turns a small cluster into a model for an exhaustive search.
 - `uncut` searches the scopes with arbitrary message loss, delay and duplication.
 
-The two modules beside them write messages and actions down: `wording` for people, and `codecs` as
-JSON.
+The modules beside them write messages and actions down: `wording` for people, `codecs` as JSON, and
+`envelopes` as the lines that a role's program reads and writes.
 """

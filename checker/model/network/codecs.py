@@ -26,8 +26,7 @@ from malachi_model.checker.model.calls import terms, wire_codecs
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.calls.wire_codecs import Codec
-from malachi_model.checker.model.network.playing.service import Serve
-from malachi_model.checker.model.network.simulator.actions import Action, MessageId
+from malachi_model.checker.model.network.simulator.actions import Action, MessageId, Serve
 from malachi_model.checker.model.network.simulator.nodes import Event, Layout
 from malachi_model.checker.model.network.simulator.revisions import (
     FIRST,

@@ -16,10 +16,10 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
 from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
-from malachi_model.checker.conform.roles.envelopes import read_event, role_schema
 from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.skeleton import role_skeleton
 from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
+from malachi_model.checker.model.network.envelopes import read_event, role_schema
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Checklist, Failed, conclude
 from tests.support.roles import ROLES, play, programs_of

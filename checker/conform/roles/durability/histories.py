@@ -16,7 +16,6 @@ from itertools import combinations
 from typing import Any
 
 from malachi_model.checker.conform.roles.durability.workloads import Step, Workload
-from malachi_model.checker.conform.roles.envelopes import Answer, Flush, Input
 from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, ProgramNode
 from malachi_model.checker.conform.roles.programs import Programs, event_text
 from malachi_model.checker.conform.roles.shadows import (
@@ -27,6 +26,7 @@ from malachi_model.checker.conform.roles.shadows import (
     comparison,
 )
 from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
+from malachi_model.checker.model.network.envelopes import Answer, Flush, Input
 from malachi_model.checker.model.network.simulator.nodes import (
     Event,
     Layout,

@@ -27,7 +27,6 @@ revision of the protocol guarantees. A `Placement` is the reply to a successful 
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from random import Random
@@ -63,6 +62,7 @@ from malachi_model.checker.model.network.playing.rounds import (
 from malachi_model.checker.model.network.playing.service_conditions import Conditions
 from malachi_model.checker.model.network.playing.workload import Workload
 from malachi_model.checker.model.network.simulator.actions import DamageCopy, SetClock
+from malachi_model.checker.model.network.simulator.actions import Serve as Serve  # noqa: PLC0414 - callers take the plan from here
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
     CheckHealth,
@@ -85,7 +85,6 @@ from malachi_model.spec.vocabulary import (
     PolicyName,
     RangeId,
     SegmentId,
-    TopicName,
 )
 
 _CACHE_IGNORES = ("Random",)  # its draws follow from the seed
@@ -146,36 +145,6 @@ CONDITIONAL_OPTIONS = (
 """The options of `Serve` whose checks are left out if the cluster or its settings forbid them."""
 
 Subject = TypeVar("Subject", bound=Answered | Backlog | Starved | QuietPeriod)
-
-
-@dataclass(frozen=True, slots=True)
-class Serve:
-    """The plan of a liveness phase. It plays the same way whenever it begins in the same state."""
-
-    seed: int
-    names: tuple[TopicName, ...]
-    kinds: tuple[str, ...] = ()
-    """The kinds of requests that clients make beside produces."""
-    busy_rounds: int = 1
-    """In how many rounds clients make requests at the same time."""
-    keeps_writing: bool = False
-    """Whether a producer writes in each later round too."""
-    cuts_off_a_primary: bool = False
-    """Whether a frontend then has to get past a primary that runs, and whose links stay cut."""
-    limits_links: bool = False
-    """Whether a consumer then has to make progress on links of the least capacity."""
-    demands_causes: bool = True
-    """Whether a needless seal, move or message is a violation, although it does no harm."""
-    begins_idle: bool = False
-    """Whether the coordinators have to finish their backlog before any client sends a request."""
-    heals_under_load: bool = False
-    """Whether a copy is then damaged, and has to be healed while producers keep writing."""
-    serves_a_crowd: bool = False
-    """Whether several producers then compete for one range, and none may time out."""
-    suspects_a_live_broker: bool = False
-    """Whether the cluster then has to come to rest, while some nodes suspect a live broker."""
-    retires_brokers: bool = False
-    """Whether an operator finally retires all the live brokers that the cluster lets go."""
 
 
 class Service:

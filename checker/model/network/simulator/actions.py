@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from malachi_model.reference.target.messages import Message, Operation
 from malachi_model.reference.target.values import Address, RequestId
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import Broker, SegmentId, TopicName
 
 
 class MessageId(NamedTuple):
@@ -117,3 +117,33 @@ Fault = Stop | Restart | LoseDisk | DamageCopy
 A lost, late or repeated message is not among them, and neither is a wrong clock.
 """
 Action = Ask | Deliver | Drop | Fire | Fault | Elapse | SetClock
+
+
+@dataclass(frozen=True, slots=True)
+class Serve:
+    """The plan of a liveness phase. It plays the same way whenever it begins in the same state."""
+
+    seed: int
+    names: tuple[TopicName, ...]
+    kinds: tuple[str, ...] = ()
+    """The kinds of requests that clients make beside produces."""
+    busy_rounds: int = 1
+    """In how many rounds clients make requests at the same time."""
+    keeps_writing: bool = False
+    """Whether a producer writes in each later round too."""
+    cuts_off_a_primary: bool = False
+    """Whether a frontend then has to get past a primary that runs, and whose links stay cut."""
+    limits_links: bool = False
+    """Whether a consumer then has to make progress on links of the least capacity."""
+    demands_causes: bool = True
+    """Whether a needless seal, move or message is a violation, although it does no harm."""
+    begins_idle: bool = False
+    """Whether the coordinators have to finish their backlog before any client sends a request."""
+    heals_under_load: bool = False
+    """Whether a copy is then damaged, and has to be healed while producers keep writing."""
+    serves_a_crowd: bool = False
+    """Whether several producers then compete for one range, and none may time out."""
+    suspects_a_live_broker: bool = False
+    """Whether the cluster then has to come to rest, while some nodes suspect a live broker."""
+    retires_brokers: bool = False
+    """Whether an operator finally retires all the live brokers that the cluster lets go."""

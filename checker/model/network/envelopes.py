@@ -2,13 +2,15 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.roles.cached_codecs import CODECS_OF
 from malachi_model.checker.model.calls import json_schemas as schemas
 from malachi_model.checker.model.calls import terms
 from malachi_model.checker.model.calls.json_schemas import Schema
 from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.calls.wire_codecs import Codec
+from malachi_model.checker.model.network.cached_codecs import CODECS_OF
 from malachi_model.checker.model.network.codecs import TAG, WIRE, Codecs, alternatives
 from malachi_model.checker.model.network.simulator.nodes import Event
 from malachi_model.checker.model.network.simulator.revisions import (
@@ -45,9 +47,6 @@ DESCRIPTIONS: Mapping[str, str] = {
     "Committed": "The position of a consumer group, or null if it has committed none.",
 }
 """What the schema says in the place of a docstring that speaks of Python."""
-
-MESSAGES = {revision: codecs.of(m.Message) for revision, codecs in CODECS_OF.items()}
-EVENTS = CODECS_OF[LATEST].of(Event)
 
 Line = dict[str, Term]
 
@@ -106,6 +105,12 @@ def revision_in(line: Line) -> int:
     return named
 
 
+@cache
+def _messages(revision: int) -> Codec[Any]:
+    """Return the codec of messages. That of an old revision is slow to make, and rarely needed."""
+    return CODECS_OF[revision].of(m.Message)
+
+
 def _integer(number: int) -> Term:
     return WIRE.of(int).encode(number)
 
@@ -121,10 +126,10 @@ def read_event(line: Line, revision: int = LATEST) -> tuple[Address, Event | Ini
         body.pop(REVISION, None)
         return name, CODECS_OF[LATEST].of(Init).decode(body, "body"), msg_id
     if source == HARNESS:
-        return name, EVENTS.decode(body, "body"), msg_id
+        return name, CODECS_OF[LATEST].of(Event).decode(body, "body"), msg_id
     now = WIRE.of(int).decode(terms.field(body, "now", "body"), "body.now")
     del body["now"]
-    return name, Delivery(source, MESSAGES[revision].decode(body, "body"), now), msg_id
+    return name, Delivery(source, _messages(revision).decode(body, "body"), now), msg_id
 
 
 def answer_line(name: Address, sends: m.Sends, in_reply_to: Term, revision: int = LATEST) -> Line:
@@ -167,7 +172,7 @@ def _read_send(term: Term, name: Address, path: str, revision: int) -> m.Send:
     to = terms.text(terms.field(envelope, "dest", path), f"{path}.dest")
     body = terms.fields(terms.field(envelope, "body", path), f"{path}.body")
     bare = {key: value for key, value in body.items() if key not in NUMBERING}
-    return m.Send(to, MESSAGES[revision].decode(bare, f"{path}.body"))
+    return m.Send(to, _messages(revision).decode(bare, f"{path}.body"))
 
 
 def _demand(given: Line, key: str, wanted: str | int, path: str) -> None:

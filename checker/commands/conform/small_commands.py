@@ -1,0 +1,283 @@
+"""The smaller subcommands of `malachi-model conform`, such as `smoke`, `list` and `init`."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from malachi_model.checker.commands.conform.run import (
+    WelcomeError,
+    limit_option,
+    read_welcome,
+    start_error,
+    today,
+)
+from malachi_model.checker.commands.options import role_option
+from malachi_model.checker.conform.configuration import AdapterSpec
+from malachi_model.checker.conform.coverage import measure_coverage
+from malachi_model.checker.conform.defensive import DEFENSIVE
+from malachi_model.checker.conform.diagnosis import earliest_catch as where_caught
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS
+from malachi_model.checker.conform.known_failures import KnownError, read_known, unscoped_warning
+from malachi_model.checker.conform.messages import PROTOCOL, Limits
+from malachi_model.checker.conform.mismatches import summarise
+from malachi_model.checker.conform.pipes_and_sockets import StartError
+from malachi_model.checker.conform.reports import event_stream
+from malachi_model.checker.conform.reports.event_stream import read_events
+from malachi_model.checker.conform.reports.summary import claim_in_words, shell_command
+from malachi_model.checker.conform.reports.terminal import ending_lines
+from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
+from malachi_model.checker.conform.selected_walks import selected_walk_names
+from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration_text
+from malachi_model.checker.conform.steps import BrokerCall
+from malachi_model.checker.conform.suite_run import Bench, PlayResult
+from malachi_model.checker.model.calls.calls import PROFILES
+from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
+from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Failed,
+    Item,
+    Passed,
+    Untested,
+    conclude,
+    protocol_title,
+)
+from malachi_model.checker.support.wording import counted, printable
+
+FIRST = frozenset({"open", "create_topic"})
+"""The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
+FEW = 6
+"""`conform list --caught` counts the defects that a run of at most this many calls shows."""
+
+
+@click.command("smoke", context_settings={"ignore_unknown_options": True})
+@click.argument("argv", nargs=-1, type=click.UNPROCESSED, required=True, metavar="[--] PROGRAM...")
+@click.option(
+    "--tcp",
+    is_flag=True,
+    help="Talk to the adapter over TCP instead of standard input and output. The adapter finds the"
+    " address in its environment.",
+)
+@limit_option("start_ms", Limits().start_ms, "Milliseconds to wait for the adapter to start.")
+@limit_option("turn_ms", Limits().turn_ms, "Milliseconds to wait for the adapter to reply.")
+def smoke_command(argv: tuple[str, ...], start_ms: int, turn_ms: int, *, tcp: bool) -> int:
+    """Check that the adapter PROGRAM starts, opens a frontend and creates a topic."""
+    limits = replace(Limits(), start_ms=start_ms, turn_ms=turn_ms)
+    adapter = AdapterSpec(argv, tcp=tcp)
+    bench = adapter.new_bench(limits)
+    try:
+        item = try_first_calls(adapter, bench)
+        bench.finish()
+    except StartError as error:
+        raise start_error(error) from None
+    except WelcomeError as error:
+        complain(str(error), error.details)
+        item = error.item
+    finally:
+        bench.close()
+    for line in ending_lines(bench.bad_endings):
+        say(printable(line))
+    checklist = Checklist(
+        protocol=protocol_title("documented"),
+        claim=f"the adapter speaks version {PROTOCOL} of the wire protocol",
+        items=[item, *(ending.item for ending in bench.bad_endings)],
+        limits="This tries only `open` and `create_topic`. `conform run` tests the rules.",
+    )
+    say("")
+    return conclude(checklist).show()
+
+
+def try_first_calls(adapter: AdapterSpec, bench: Bench) -> Item:
+    """Greet an adapter and make the first calls. Raises StartError or WelcomeError."""
+    name = "the first calls"
+    welcome = read_welcome(adapter, bench)
+    say(printable(f"{welcome.implementation}: {len(welcome.ops)} of {len(OPERATIONS)} calls"))
+    if missing := sorted(FIRST - welcome.ops):
+        return Untested(name, f"the adapter's welcome does not list {', '.join(missing)} in `ops`")
+    played = run_smoke_test(bench)
+    if played.finding is None:
+        return Passed(name, played.calls, "call")
+    for line in played.finding.lines():
+        say(printable(line))
+    return Failed(name, summarise(played.finding))
+
+
+def run_smoke_test(bench: Bench) -> PlayResult:
+    """Run the smoke test: open a frontend and create a topic. Only the replies are checked."""
+    name = "core-a-topic-is-created-with-one-range"
+    scenario = shipped_scenario(name)
+    first = tuple(
+        step for step in scenario.steps if isinstance(step, BrokerCall) and step.op in FIRST
+    )
+    return bench.play(scenario, first, "L1")
+
+
+@click.command("list")
+@click.option(
+    "--wrong",
+    is_flag=True,
+    help="List the defective frontends, which are copies of the reference implementation with one"
+    " seeded defect each.",
+)
+@click.option(
+    "--caught",
+    is_flag=True,
+    help="Test each defective frontend, and show which scenario catches it.",
+)
+@click.option(
+    "--coverage",
+    "is_covered",
+    is_flag=True,
+    help="Show what the scenarios cover, and what they miss.",
+)
+@role_option("List the runs that test this role of the target protocol, for `conform run --only`.")
+def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: bool) -> int:
+    """List the built-in test scenarios, the rules that they test, and each profile's calls."""
+    if role is not None:
+        return print_role_runs(role, has_other_options=wrong or caught or is_covered)
+    if caught:
+        return print_catching_scenarios()
+    if wrong:
+        for broker in FAULTY_BROKERS:
+            hole = (
+                (f": the reference itself, with the known bug {broker.hole}") if broker.hole else ""
+            )
+            say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){hole}")
+        return Exit.OK
+    if is_covered:
+        for kind in measure_coverage(shipped_scenarios()):
+            for line in kind.lines():
+                say(line)
+        return Exit.OK
+    for scenario in shipped_scenarios():
+        clauses = ", ".join(scenario.clauses)
+        say(f"{scenario.id:<60} {'+'.join(scenario.reported_profiles):<18} {clauses}")
+    for profile in PROFILES:
+        ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
+        say(f"{profile}: {', '.join(ops)}")
+    say(f"{DEFENSIVE}: the scenarios with inputs that no caller and no control plane produce")
+    selected = f"{len(selected_walk_names())} selected random runs"
+    say(f"{len(shipped_scenarios())} scenarios; `run` adds {selected}, and `--runs` random ones")
+    return Exit.OK
+
+
+def print_role_runs(role: str, *, has_other_options: bool) -> int:
+    """Print the runs that test a role of the target protocol."""
+    from malachi_model.checker.commands.conform.roles import list_runs  # noqa: PLC0415 - slow to import
+
+    if has_other_options:
+        raise CommandError("--wrong, --caught and --coverage do not apply to --role")
+    list_runs(role)
+    return Exit.OK
+
+
+def print_catching_scenarios() -> int:
+    """Print the scenario that catches each defective frontend; return BROKEN if one survives."""
+    every = [(broker, where_caught(broker, shipped_scenarios())) for broker in FAULTY_BROKERS]
+    say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
+    for broker, found in every:
+        if found is None:
+            where = "survives"
+        else:
+            where = f"{found.level:<5} {found.calls:>5} {found.shrunk:>6} {found.scenario}"
+        say(f"{broker.name:<5} {broker.title:<34} {where}")
+    caught = [found for _, found in every if found is not None]
+    few = sum(found.shrunk <= FEW for found in caught)
+    say(f"{len(caught)} of {len(every)} defective frontends are caught")
+    say(
+        f"{few} of {len(every)} ({few / len(every):.0%}) are shown in {FEW} calls or fewer, none of"
+        " which can be left out"
+    )
+    return Exit.OK if len(caught) == len(every) else Exit.BROKEN
+
+
+@click.command("init")
+@click.option(
+    "--lang",
+    metavar="LANGUAGE",
+    help=f"The language of the adapter, which is one of {', '.join(SKELETONS)}.",
+)
+@role_option("Instead of an adapter, write a Python program for this role of the target protocol.")
+@click.argument("folder", type=click.Path(path_type=Path, file_okay=False), default=Path())
+def init_command(lang: str | None, role: str | None, folder: Path) -> None:
+    """Write the skeleton of an adapter and a configuration file into FOLDER."""
+    language = None if lang is None else ALIASES.get(lang.lower(), lang.lower())
+    if role is not None:
+        from malachi_model.checker.conform.roles.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
+
+        if language not in {None, "python"}:
+            raise CommandError("the skeleton of a role is in Python: leave --lang out")
+        found = {f"{role}.py": role_skeleton(role)}
+        arguments = ["--role", role, "--", "python3", str(folder / f"{role}.py")]
+    elif lang is None or language is None:
+        raise click.UsageError("Missing option '--lang' or '--role'")
+    elif (skeleton := SKELETONS.get(language)) is None:
+        raise unknown_name("skeleton for", lang, SKELETONS, "malachi-model conform init --help")
+    else:
+        found = {skeleton.file: skeleton.text(), CONFIG: configuration_text(skeleton)}
+        arguments = ["--config", str(folder / CONFIG)]
+    try:
+        for name in found:
+            if (folder / name).exists():
+                raise CommandError(f"{folder / name} already exists: nothing was written")
+        folder.mkdir(parents=True, exist_ok=True)
+        for name, text in found.items():
+            (folder / name).write_text(text, "utf-8")
+    except OSError as error:
+        raise CommandError(f"{error.filename} cannot be written: {error.strerror}") from None
+    say(f"wrote {' and '.join(found)}; next:")
+    say(f"  {shell_command(['malachi-model', 'conform', 'run', *arguments])}")
+
+
+@click.command("known")
+@click.argument("path", type=click.Path(path_type=Path))
+def known_command(path: Path) -> int:
+    """Print the known failures that the file PATH lists.
+
+    The command fails if the file has no entries, or if an entry is past its expiry date.
+    """
+    try:
+        found = read_known(path)
+    except KnownError as error:
+        raise CommandError(str(error)) from None
+    day = today()
+    for each in found:
+        until = f"until {each.until}" if day <= each.until else f"EXPIRED on {each.until}"
+        say(printable(f"{each.id}: {each.signature} {until}, {each.issue}: {each.reason}"))
+    for line in unscoped_warning(found):
+        say(line)
+    if not found:
+        raise CommandError(f"{path} lists no failure", Exit.NOTHING)
+    expired = sum(day > each.until for each in found)
+    say(f"{len(found)} known failures, {expired} of them expired")
+    return Exit.BROKEN if expired else Exit.OK
+
+
+@click.command("diff")
+@click.argument("before", type=click.Path(path_type=Path))
+@click.argument("after", type=click.Path(path_type=Path))
+def diff_command(before: Path, after: Path) -> int:
+    """Compare the results of two test runs.
+
+    BEFORE and AFTER are files that `conform run --events` wrote.
+
+    Exit codes: 0 no result changed; 1 the result of a scenario changed; 3 a run was interrupted, or
+    no scenario has a result in both runs; 5 the files hold no results.
+    """
+    try:
+        old, new = read_events(before), read_events(after)
+    except event_stream.EventsError as error:
+        raise CommandError(str(error)) from None
+    if not old.results and not new.results:
+        raise CommandError(f"{before} and {after} hold no results to compare", Exit.NOTHING)
+    changed = list(event_stream.changed_results(old, new))
+    for change in changed:
+        say(printable(f"{change.name}: {change.reason}"))
+    levels = " -> ".join(claim_in_words(str(each.footer["claim"])) for each in (old, new))
+    compared = event_stream.count_decided_in_both(old, new)
+    say(f"{counted(compared, 'scenario')} compared between the two runs")
+    say(printable(f"{counted(len(changed), 'scenario')} changed; level reached: {levels}"))
+    say("")
+    return conclude(event_stream.difference_checklist(old, new)).show()
