@@ -5,10 +5,9 @@ state and the same event, and the step has mattered if the two results differ.
 """
 
 from collections import Counter
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields
-from typing import NamedTuple
 
 from malachi_model.checker.model.network.random.random_runs import Run
 from malachi_model.checker.model.network.random.simplifying import variant_of
@@ -24,31 +23,10 @@ from malachi_model.checker.model.sampling.step_differences import (
     result_of,
 )
 from malachi_model.checker.report.edited_code import Ran, edited_code_lines, noting_lines
+from malachi_model.checker.report.story_parts import DEFECT, EDIT, Mark, Words
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit, rule_edit
-
-
-class Mark(NamedTuple):
-    """How a step differs from the one that the correct role takes."""
-
-    kind: Hashable
-    """It is the same for steps that differ in the same way."""
-    without: Sequence[str]
-    actual: Sequence[str]
-    changes_messages: bool
-    """False if only the node's state differs."""
-
-
-class Words(NamedTuple):
-    """What a report says of a cause."""
-
-    name: str
-    correct: str
-    """The roles that it is compared with."""
-    verb: str = "matters"
-    without: str = "without it"
-    actual: str = "with it"
 
 
 @dataclass(frozen=True)
@@ -149,11 +127,11 @@ def cause_of(run: Run) -> Cause | None:
     if network.layout.revision != LATEST:
         return None
     if network.roles not in (Roles(), roles_in(LATEST)):
-        return Cause(Words("the defect", "the correct rules"), Roles())
+        return Cause(DEFECT, Roles())
     edit = rule_edit()
     if edit is None:
         return None
-    return Cause(Words("the edit", "the rules before the edit"), _roles_in(edit.recorded), edit)
+    return Cause(EDIT, _roles_in(edit.recorded), edit)
 
 
 def _roles_in(rules: RuleCopy) -> Roles:

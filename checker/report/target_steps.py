@@ -34,7 +34,8 @@ from malachi_model.checker.model.network.simulator.actions import (
 )
 from malachi_model.checker.model.network.simulator.nodes import Node, crashed
 from malachi_model.checker.model.network.simulator.transport import Played
-from malachi_model.checker.report.target_causes import Cause, Mark
+from malachi_model.checker.report.story_parts import Mark, mark_lines
+from malachi_model.checker.report.target_causes import Cause
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.store import Store
@@ -272,15 +273,10 @@ def _lines_below(told: Told, cause: Cause | None) -> Iterator[str]:
     yield from told.details
     if told.mark is None or cause is None:
         return
-    words = cause.words
-    if not told.is_mark_in_full:
-        yield f"^ {words.name} {words.verb} here too"
-        return
-    later = f", and in the same way in {counted(told.alike, 'later step')}" if told.alike else ""
-    yield f"^ {words.name} {words.verb} here".upper() + later
-    for heading, lines in ((words.without, told.mark.without), (words.actual, told.mark.actual)):
-        for index, line in enumerate(lines):
-            yield f"  {'' if index else f'{heading}:':<11} {line}"
+    if told.is_mark_in_full:
+        yield from mark_lines(cause.words, told.mark, told.alike)
+    else:
+        yield cause.words.short_mark
 
 
 def _folded(steps: Sequence[Told]) -> tuple[Sequence[Told], str, Sequence[str]]:

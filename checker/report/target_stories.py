@@ -5,7 +5,6 @@ and the steps follow, and at the end come the edited lines that have run. `targe
 steps, and `target_causes` finds those at which an edit or a seeded defect has mattered.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import MISSING, fields
 
@@ -25,6 +24,12 @@ from malachi_model.checker.model.network.simulator.actions import Ask, Drop, Fau
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.story_parts import (
+    SEGMENT_TERM,
+    legend_sentences,
+    nodes_sentence,
+    opening_lines,
+)
 from malachi_model.checker.report.target_causes import Cause, cause_of
 from malachi_model.checker.report.target_steps import Told, facts_of, numbered_lines, told_steps
 from malachi_model.checker.search.report import Trace
@@ -39,9 +44,7 @@ MOST_FACTS = 6
 """How many facts about one node are printed at the end of a run."""
 MOST_FAULTS = 3
 NOTATION = {
-    r"\b(\w+)/r(\d+)/s(\d+)": (
-        r"\g<0> is segment \3 of range \2 of the topic \1, and its first broker is its primary."
-    ),
+    **SEGMENT_TERM,
     r"as (([\w-]+)\.(\d+)):": r"\1 is request \3 of the client \2.",
     r"\b(\w+)#\d+(?![\d#]|\.\d)": r"\g<0> is a new disk of \1.",
     r"\b(\w+)(?:#\d+)+\.(\d+)": r"\g<0> is the part of the batch \1.\2 for one range.",
@@ -107,8 +110,9 @@ def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> l
         *_client_sentences(run, steps, call, harm),
         *_cause_sentences(run, steps, cause, call),
     ]
-    lines = [*wrapped(" ".join(["What happened:", *opening])), ""]
-    lines += wrapped(" ".join([_cluster_text(run.player.network.layout), *_notation(numbered)]))
+    lines = opening_lines(opening)
+    legend = legend_sentences(NOTATION, "\n".join(numbered))
+    lines += wrapped(" ".join([_cluster_text(run.player.network.layout), *legend]))
     lines += [f"The run has {counted(len(run.script), 'step')}{origin}:", *numbered]
     if len(steps) > LONG_RUN:
         lines += ["At the end:", *(f"  {line}" for line in _final_state(run, harm))]
@@ -229,8 +233,7 @@ def _cluster_text(layout: Layout) -> str:
         "metadata vnode": sorted(settings.first_ring),
         "coordinator": layout.coordinators,
     }
-    nodes = [f"the {role}{'s' * (len(it) > 1)} {' '.join(it)}" for role, it in groups.items() if it]
-    sentences = [f"The cluster has {listed(nodes)}."]
+    sentences = [nodes_sentence(groups)]
     later = [*map(disk_name, layout.newcomers), *sorted(set(settings.tokens) - settings.first_ring)]
     if later:
         sentences.append(f"{listed(later)} can join later.")
@@ -267,13 +270,6 @@ def _broker_text(settings: Settings, disk: Disk) -> str:
 
 def _policy_text(policy: Policy) -> str:
     return listed(list(wording.policy_phrases(policy))) or "to keep everything, on any brokers"
-
-
-def _notation(lines: Sequence[str]) -> Iterator[str]:
-    text = "\n".join(lines)
-    for pattern, sentence in NOTATION.items():
-        if found := re.search(pattern, text):
-            yield found.expand(sentence)
 
 
 def _final_state(run: Run, harm: str) -> Iterator[str]:
