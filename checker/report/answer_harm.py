@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from malachi_model.checker.model.cluster.model import answers_in
-from malachi_model.checker.model.cluster.state import range_name
 from malachi_model.checker.model.promises.harm import broken_invariants
 from malachi_model.checker.model.sampling.paths import transitions_of
+from malachi_model.checker.report.notation import NAMES, range_text, record_text
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import shown
@@ -22,6 +22,15 @@ ENDINGS = {
     "error": "gets an error",
     "never": "never comes to an end",
 }
+WORST = tuple(
+    law.__name__
+    for law in (
+        harm.no_acknowledged_record_is_lost,
+        harm.no_record_expires_before_its_time,
+        harm.no_acknowledged_record_is_hidden,
+    )
+)
+"""The promises whose violation costs a client its records, the worst first."""
 
 
 def describe_last_answer(model: Model, trace: Trace) -> str:
@@ -31,21 +40,39 @@ def describe_last_answer(model: Model, trace: Trace) -> str:
     return describe_answer(answer, trace.law.name)
 
 
+def worst_harms(model: Model, trace: Trace) -> list[tuple[int, str]]:
+    """Return how a counterexample breaks its promise, after any worse harm that the run has done.
+
+    Each harm comes with the number of its step. A search may check only some of the promises.
+    """
+    found: dict[str, tuple[int, str]] = {}
+    for number, transition in enumerate(transitions_of(model, trace), 1):
+        for answer in answers_in(*transition):
+            for law in broken_invariants([answer]):
+                if law not in found or (law == trace.law.name and found[law][0] < number):
+                    found[law] = number, describe_answer(answer, law)
+    worst = next((law for law in WORST if law in found), trace.law.name)
+    return list(dict.fromkeys(found[law] for law in (worst, trace.law.name) if law in found))
+
+
 def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PLR0911 - a case for each kind
     """Return a phrase that says what went wrong in an answer that breaks the promise `law`."""
     match it:
         case answers.Consumed():
             return f"a consumer {READINGS.get(law, _describe_reading)(it)}"
         case answers.Response(error):
-            return f"a request fails with {error}" if error else "a wrong request is confirmed"
+            failure = f"a request fails with {error}, and no fault excuses that"
+            return failure if error else "a wrong request is confirmed"
         case answers.Holding(copies, replicas, value):
-            record = f"the acknowledged record {value.decode(errors='replace')}".rstrip()
+            record = f"the acknowledged record {record_text(value) if value else ''}".rstrip()
             held = f"{copies} of {counted(replicas, 'listed replica')}"
-            return f"{record} is on {held if copies else 'no listed replica'}"
+            lost = f"{record} is lost: no replica that the control plane lists has it"
+            return f"{record} is on {held}" if copies else lost
         case answers.Receipt(reported, stored):
             return f"a producer is told {_places(reported)} for records at {_places(stored)}"
         case answers.Lookup(answer, allowed):
-            return f"a frontend answers {shown(answer)}, not {' or '.join(map(shown, allowed))}"
+            right = " or ".join(shown(each, names=NAMES) for each in allowed)
+            return f"a frontend answers {shown(answer, names=NAMES)}, not {right}"
         case answers.Timeout(unanswered):
             return f"the window of a fence passes with {counted(unanswered, 'produce')} unanswered"
         case answers.Spread(holders, wish):
@@ -53,9 +80,10 @@ def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PL
         case answers.Retained():
             limits = {"age": it.max_age, "size": it.max_bytes}
             kept = " and ".join(f"{x} {most}" for x, most in limits.items() if most is not None)
+            verb, when = ("removes", "too early") if it.is_removed else ("keeps", "too long")
             return (
-                f"retention up to {kept or 'no limit'} {'removes' if it.is_removed else 'keeps'}"
-                f" records of age {it.age} and size {it.size}"
+                f"retention {verb} records {when}: they have age {it.age} and size {it.size},"
+                f" and the limit is {kept or 'none'}"
             )
         case answers.Closure():
             return "a segment that is not full, old or failing is closed to producers"
@@ -70,7 +98,7 @@ def _describe_reading(it: answers.Consumed) -> str:
     for stream in it.streams:
         got = _values(each.value for each in stream.records)
         skips = f" with {counted(len(stream.skips), 'skip')}" if stream.skips else ""
-        source = range_name(stream.range_id)
+        source = range_text(stream.range_id)
         parts.append(f"gets {got or 'nothing'}{skips} from {source} and {ENDINGS[stream.ended]}")
     owed = (it.due | it.promised) - it.expired
     if missing := sorted({each.value for each in owed}.difference(_delivered(it))):
@@ -106,7 +134,7 @@ def _describe_untold_loss(it: answers.Consumed) -> str:
 def _describe_duplicate(it: answers.Consumed) -> str:
     value, times = Counter(_delivered(it)).most_common(1)[0]
     sources = (each.range_id for each in it.streams if any(r.value == value for r in each.records))
-    ranges = " and ".join(map(range_name, sources))
+    ranges = " and ".join(map(range_text, sources))
     return f"gets {_values([value])} {times} times, from {ranges}"
 
 
@@ -118,7 +146,7 @@ def _describe_foreign_record(it: answers.Consumed) -> str:
         for record in stream.records
         if positions.get(record, -1) not in stream.positions
     )
-    got = f"gets {_values([record.value])} from {range_name(stream.range_id)}"
+    got = f"gets {_values([record.value])} from {range_text(stream.range_id)}"
     if record in positions:
         return f"{got}, which does not serve its key"
     return f"{got} at offset {record.offset}, which is not as any producer wrote it"
@@ -136,7 +164,7 @@ def _describe_standstill(it: answers.Consumed) -> str:
     holds = harm.a_consumer_is_never_stuck
     stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
     excuse = ", with no fault to excuse it" * (stream.ended == "error")
-    return f"reads {range_name(stream.range_id)} and {ENDINGS[stream.ended]}{excuse}"
+    return f"reads {range_text(stream.range_id)} and {ENDINGS[stream.ended]}{excuse}"
 
 
 def _describe_false_loss(it: answers.Consumed) -> str:
@@ -175,22 +203,25 @@ def _delivered(it: answers.Consumed) -> list[bytes]:
 
 
 def _values(values: Iterable[bytes]) -> str:
-    return b" ".join(values).decode(errors="replace")
+    return " ".join(map(record_text, values))
 
 
 def _stored(records: Iterable[answers.Written]) -> str:
-    """Return records with their places, such as `a0 (r0:1)`."""
+    """Return records with their places, such as `rec-a0 (offset 1 of t/r0)`."""
     ordered = sorted((each.range_id, each.offset, each.value) for each in records)
     return ", ".join(
-        f"{_values([value])} (offset {offset} of {range_name(at)})" for at, offset, value in ordered
+        f"{_values([value])} (offset {offset} of {range_text(at)})" for at, offset, value in ordered
     )
 
 
 def _skipped(skip: Skip) -> str:
     amount = "records" if skip.offsets is None else counted(skip.offsets, "record")
-    return f"{amount} of {range_name(skip.source_range_id)} from offset {skip.from_offset}"
+    return f"{amount} of {range_text(skip.source_range_id)} from offset {skip.from_offset}"
 
 
 def _places(places: Iterable[tuple[RangeId, int]]) -> str:
-    """Return pairs of a range and an offset as words, such as `r0:1 r0:2`."""
-    return " ".join(f"{range_name(each)}:{offset}" for each, offset in sorted(places)) or "nothing"
+    """Return pairs of a range and an offset as words, such as `offset 1 of t/r0`."""
+    return (
+        ", ".join(f"offset {offset} of {range_text(each)}" for each, offset in sorted(places))
+        or "nothing"
+    )

@@ -7,18 +7,22 @@ would get.
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.known_causes import explaining_hole
-from malachi_model.checker.report.messages import ShownStep, replay_steps
+from malachi_model.checker.report.malachi_stories import RunStory, first_run_lines, story_of_scope
+from malachi_model.checker.report.marked_steps import MarkedRun
+from malachi_model.checker.report.shown_steps import ShownStep
+from malachi_model.checker.report.state_texts import label_text, state_text
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.output import complain, replace_file
 from malachi_model.checker.support.wording import step_lines
+from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.spec.clauses import clauses
 
 if TYPE_CHECKING:
@@ -36,7 +40,7 @@ def format_trace(trace: Trace, command: str | None = None, steps: Sequence[Shown
 
 def steps_without_messages(trace: Trace) -> list[ShownStep]:
     """Return the steps of a trace with their labels only."""
-    return [ShownStep(move.label) for move in trace.moves]
+    return [ShownStep(label_text(move.label, trace.initial)) for move in trace.moves]
 
 
 def _trace_lines(
@@ -54,8 +58,7 @@ def _trace_lines(
     yield from step_lines([step.label for step in steps], details, loop=trace.loop)
     if trace.remark:
         yield trace.remark
-    where = "This violates" if trace.moves else "The initial state violates"
-    yield f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
+    yield _violation_line(trace)
     if command is not None:
         yield f"See it again: {command}"
 
@@ -66,24 +69,37 @@ def displayed_trace(scope: Scope, trace: Trace) -> Trace:
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
-def first_run_lines(scope: Scope, trace: Trace) -> list[str]:
-    """Return the lines that say how a counterexample's initial state came about, if any."""
-    if not (scope.first and scope.show(trace.initial)):  # it has no state if that run failed
-        return []
-    return ["First, with the messages of each line in order:", *(f"    {it}" for it in scope.first)]
+def printed_trace(scope: Scope, trace: Trace) -> Trace:
+    """Return a trace with its states in the notation of reports, which is not that of JSON."""
+    return displayed_trace(replace(scope, show=partial(state_text, show=scope.show)), trace)
 
 
 def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
     """Format a counterexample as text, with the clause of its invariant and a rerun command.
 
-    Pass `steps` if the trace is not one of the scope's own model, for example with a defect.
+    Pass `steps` if the scope's own model cannot replay the trace, as after a symbolic search.
     """
-    steps = steps or replay_steps(scope.build(), trace, explaining_hole(scope, trace))
-    shown = displayed_trace(scope, trace)
     if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
-        told = "\n".join([*first_run_lines(scope, trace), *_trace_lines(shown, None, steps, ())])
-    else:
-        told = format_trace(shown, steps=steps)
+        shown = displayed_trace(scope, trace)
+        lines = _trace_lines(shown, None, steps_without_messages(trace), ())
+        return _with_clause([*first_run_lines(scope, trace), *lines], trace, command)
+    if steps:
+        return story_report(RunStory(scope, scope.build(), trace, MarkedRun(steps)), command)
+    return story_report(story_of_scope(scope, trace, edited_definitions()), command)
+
+
+def story_report(story: RunStory, command: str, harm: str = "") -> str:
+    """Format a story as text, with the clause of its invariant and a rerun command."""
+    return _with_clause([*story.lines(harm), _violation_line(story.trace)], story.trace, command)
+
+
+def _violation_line(trace: Trace) -> str:
+    where = "This violates" if trace.moves else "The initial state violates"
+    return f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
+
+
+def _with_clause(lines: Sequence[str], trace: Trace, command: str) -> str:
+    told = "\n".join(lines)
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
     return f"{told}{said}\nSee it again: {command}"

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from malachi_model.checker.model.defects.defects import DEFECTS
+from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import FINDINGS, Finding
 from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -17,7 +18,9 @@ from malachi_model.checker.report import counterexamples
 from malachi_model.checker.report.counterexamples import SavedTrace
 from malachi_model.checker.report.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.explanations import finding_facts, step_justifications
-from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.malachi_stories import RunStory, story_of
+from malachi_model.checker.report.marked_steps import defect_in
+from malachi_model.checker.report.state_texts import is_cluster
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.exits import Exit, unknown_name
@@ -71,11 +74,29 @@ class ExpectedSearch:
     """The number of reachable states, if no invariant breaks."""
     options: str = ""
     """The command-line options that are needed to reproduce this result."""
+    seen_as: str = ""
+    """What users see of a finding."""
 
     @property
     def job(self) -> Job:
         """The `Job` that searches the model of this defect, finding or assumption."""
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
+
+    def story(self, trace: Trace) -> RunStory:
+        """Return the story of its counterexample."""
+        scope = scope_of(self)
+        change = defect_in(scope) if self.kind == "defect" else None
+        return story_of(scope, self.build(), trace, change, hole_of(self.name))
+
+    def harm_beyond(self, trace: Trace) -> str:
+        """Return a sentence on what clients notice, if its counterexample has no clients."""
+        from malachi_model.checker.report.rule_harm import describe_defect_harm  # noqa: PLC0415 - slow to import
+
+        if is_cluster(trace.initial) and trace.law.name in INVARIANTS:
+            return ""
+        if self.kind == "defect" and (defect := defect_named(self.name)):
+            return describe_defect_harm(defect)
+        return self.seen_as and f"{self.seen_as.removesuffix('.')}."
 
 
 def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
@@ -91,7 +112,9 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
             more = (*finding_facts(each), *step_justifications(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.law, each.steps, each.scope, each.build, lines)
-            return ExpectedSearch("finding", each.name, each.title, words, *record)
+            return ExpectedSearch(
+                "finding", each.name, each.title, words, *record, seen_as=each.seen_as
+            )
         case Assumption():
             words = (
                 f"Assumed: {each.sentence} ({each.clause})\nWithout it: {each.without}\n"
@@ -253,11 +276,12 @@ def print_results(caught: Sequence[RecordResult], *, is_told: bool) -> None:
         record = each.record
         say(f"{record.name:<3} {record.title:<{width}}  {each.result}")
         if is_told:
-            say(record.words)
+            # JSON has these words too. In text, the story below says "What happened".
+            say(record.words.replace("What happens:", "The bug:", 1))
         if is_told and each.trace is not None:
             again = f"malachi-model {record.kind}s {record.name}{record.options}"
-            steps = replay_steps(record.build(), each.trace, hole_of(record.name))
-            say(counterexamples.trace_report(scope_of(record), each.trace, again, steps))
+            story = record.story(each.trace)
+            say(counterexamples.story_report(story, again, record.harm_beyond(each.trace)))
         for line in record.more if is_told else ():
             say(line)
         if each.problem is not None:

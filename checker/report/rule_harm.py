@@ -7,13 +7,19 @@ from itertools import product
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.defects.seeding import build_skipping, law_names_of
+from malachi_model.checker.model.defects.harms import find_harm, why_harmless
+from malachi_model.checker.model.defects.seeding import Defect, build_skipping, law_names_of
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.sampling.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.sampling.player import Player
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.answer_harm import describe_answer, describe_last_answer
+from malachi_model.checker.report.answer_harm import (
+    describe_answer,
+    describe_last_answer,
+    worst_harms,
+)
+from malachi_model.checker.report.notation import script_text
 from malachi_model.checker.report.severity import Severity, severity_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
@@ -49,7 +55,18 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             return harm
     stake = STAKES.get(severity_of(trace.law.clause))
     guard = f" The rule guards against {stake}." if stake else ""
-    return f"none yet, as this run ends at the broken rule.{guard}"
+    return f"no harm to a client was found yet.{guard}"
+
+
+def describe_defect_harm(defect: Defect) -> str:
+    """Describe what clients notice of a seeded defect, or return "" if that is not recorded."""
+    if why_harmless(defect):
+        return "no client notices this defect."
+    if (found := find_harm(defect, is_quick=True)) is None:
+        return ""
+    scope, trace = found
+    (_, harm), *_ = worst_harms(defect.put_into(scope), trace)
+    return f"in a run with clients, {harm} (malachi-model defects {defect.name} --harm)."
 
 
 def _harm_elsewhere_in_the_scope(scope: Scope) -> str:
@@ -57,7 +74,7 @@ def _harm_elsewhere_in_the_scope(scope: Scope) -> str:
     model = build_skipping(scope.build, law_names_of(scope.build()).difference(INVARIANTS))
     if (trace := search(model, max_states=MOST_STATES).trace) is None:
         return ""
-    return f"none yet in this run. Later in {scope.name}, {describe_last_answer(model, trace)}."
+    return f"in a longer run of {scope.name}, {describe_last_answer(model, trace)}."
 
 
 def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
@@ -70,10 +87,11 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     if not (harm := _broken_promise(player, ClusterSampler(rules.repairs).new_violations(player))):
         return ""
     if player.is_audited:
-        return f"in the final check after this run, {harm}."
+        act = script_text(player.current.partition(": ")[2])
+        return f"in the final check after this run, {harm} ({act})."
     number, step = len(player.played), player.played[-1].step
-    act = f" ({step.line.replace(' at once', '')})" if step.line else ""
-    return f"the run goes on, and in step {number}{act}, {harm}."
+    act = f" ({script_text(step.line.replace(' at once', ''))})" if step.line else ""
+    return f"if the run goes on to step {number}{act}, {harm}."
 
 
 def _harm_in_a_random_run() -> str:
@@ -84,7 +102,7 @@ def _harm_in_a_random_run() -> str:
         player = protocol.play(seed)
         if harm := _broken_promise(player, protocol.new_violations(player)):
             command = f"malachi-model simulate{option} --seed {seed} --runs 1"
-            return f"none yet in this run. In a random run, {harm}: {command}"
+            return f"in a random run, {harm} ({command})."
     return ""
 
 

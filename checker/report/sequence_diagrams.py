@@ -7,7 +7,10 @@ from html import escape
 from textwrap import wrap
 
 from malachi_model.checker.model.findings.holes import Hole
-from malachi_model.checker.report.messages import LANES, Message, ShownStep, replay_steps
+from malachi_model.checker.report import notation
+from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.shown_steps import LANES, Message, ShownStep
+from malachi_model.checker.report.story_parts import legend_sentences
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import printable
@@ -23,6 +26,8 @@ class SequenceDiagram:
     terms: Mapping[str, str] | None = None
     """The sentences of its legend, in place of `TERMS`."""
     is_numbered: bool = True
+    opening: str = ""
+    """What has happened to the client, for the top of the diagram."""
 
     def headed_steps(self) -> Iterator[tuple[str, ShownStep]]:
         """Yield each step with its heading, which is empty if it has neither number nor label."""
@@ -48,19 +53,7 @@ def lane_heading(name: str) -> str:
 
 
 TERMS = {
-    r"\br(\d+)\.s(\d+)": r"\g<0> is segment \2 of range \1.",
-    r'"[\w.]+"': r"\g<0> is a record.",
-    r"\bview\b": "A view is a frontend's cached copy of the control plane.",
-    r"\bhead\b": "A head is an active segment, the one to which a frontend appends.",
-    r"\bcounter": "A counter is the offset that a frontend expects a range's next record to get.",
-    r"\bhorizon": "The read horizon is the offset below which a frontend lets consumers read.",
-    "recovery|seed_range": "In a recovery, a frontend asks brokers where a range ends.",
-    "coordinator": "The coordinator does failovers, and runs on a frontend.",
-    "other caller": "The other caller is retention, an operator, or a frontend that has no lane.",
-    "is asked": "t is a topic with 4 keys, and g a consumer group. `commits r0 at 0.1` saves the"
-    " group's position in range 0. `is asked` shows what a frontend answers about both.",
-    "things settle": "When `things settle`, time passes, and each frontend sends its fences and"
-    " refreshes.",
+    **notation.TERMS,
     "the known bug": "The framed step is the one that triggers a known bug of the protocol.",
     "<answers>": "A dashed arrow is a reply.",
     "<loses>": "An arrow that ends in a cross is a message that is lost or not answered.",
@@ -72,8 +65,7 @@ def legend_of(scene: SequenceDiagram) -> str:
     """Return the sentences that explain the words and arrows which occur in a diagram."""
     kinds = (f"<{each.kind}>" for step in scene.steps for each in step.messages)
     text = " ".join((*_alt_text_sentences(scene), *kinds))
-    terms = scene.terms or TERMS
-    return " ".join(it.expand(terms[term]) for term in terms if (it := re.search(term, text)))
+    return " ".join(legend_sentences(scene.terms or TERMS, text))
 
 
 ARROWS = {"says": "->>", "answers": "-->>", "loses": "--x"}
@@ -112,8 +104,10 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
     yield "sequenceDiagram"
     for name, short in ids.items():
         yield f"    participant {short} as {escape_mermaid(lane_heading(name))}"
+    if scene.opening:
+        yield wide_note(scene.opening)
     for heading, step in scene.headed_steps():
-        yield from ["    rect rgba(255, 0, 0, 0.12)"] * bool(step.holes)
+        yield from ["    rect rgba(255, 0, 0, 0.12)"] * bool(step.warnings)
         if heading:
             yield wide_note(heading)
         for each in step.messages:
@@ -122,8 +116,8 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
                 yield f"    Note over {sender}: {text}"
             else:
                 yield f"    {sender}{ARROWS[each.kind]}{receiver}: {text}"
-        yield from map(wide_note, step.hole_sentences)
-        yield from ["    end"] * bool(step.holes)
+        yield from map(wide_note, step.warnings)
+        yield from ["    end"] * bool(step.warnings)
     yield from map(wide_note, notes)
 
 
@@ -171,6 +165,9 @@ def sequence_svg(
     By default, the legend explains the words of the documented protocol that occur in it.
     """
     canvas = _Canvas(scene.participants)
+    if scene.opening:
+        canvas.draw_text("bad", scene.opening, EDGE, canvas.width - EDGE)
+    top = canvas.y
     canvas.draw_headings()
     for heading, step in scene.headed_steps():
         canvas.draw_step(heading, step)
@@ -179,7 +176,10 @@ def sequence_svg(
     for note in notes:
         canvas.draw_text("bad", note, EDGE, canvas.width - EDGE)
     canvas.draw_text("legend", legend or legend_of(scene), EDGE, canvas.width - EDGE)
-    width, told = canvas.width, " ".join((*_alt_text_sentences(scene), *notes))
+    width, told = (
+        canvas.width,
+        " ".join((scene.opening, *_alt_text_sentences(scene), *notes)).lstrip(),
+    )
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {canvas.y}"',
         f'width="100%" style="max-width:{width}px;min-width:{min(width, LEAST)}px"',
@@ -191,7 +191,7 @@ def sequence_svg(
         ' markerHeight="8" orient="auto-start-reverse">',
         '<path d="M0 0 L8 4 L0 8"/></marker></defs>',
         *(
-            f'<line class="life" x1="{x}" y1="{EDGE}" x2="{x}" y2="{bottom}"/>'
+            f'<line class="life" x1="{x}" y1="{top}" x2="{x}" y2="{bottom}"/>'
             for x in canvas.places.values()
         ),
         *canvas.elements,
@@ -206,7 +206,7 @@ def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
         if heading:
             yield f"{heading}."
         yield from (f"{' to '.join(each.participants)}: {each.text}." for each in step.messages)
-        yield from step.hole_sentences
+        yield from step.warnings
 
 
 class _Canvas:
@@ -252,9 +252,9 @@ class _Canvas:
             self.draw_text("step", heading, left, right)
         for message in step.messages:
             self.draw_message(message)
-        for mark in step.hole_sentences:
+        for mark in step.warnings:
             self.draw_text("bad", mark, left, right)
-        if step.holes:
+        if step.warnings:
             size = f'width="{right - left}" height="{self.y - EDGE - top}"'
             self.elements.append(f'<rect class="hole" x="{left}" y="{top}" {size}/>')
 

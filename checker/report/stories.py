@@ -1,17 +1,15 @@
 """Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from itertools import pairwise
 from textwrap import wrap
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.holes import hole_of
-from malachi_model.checker.model.scopes.naming import is_scripted
 from malachi_model.checker.report import sequence_diagrams
-from malachi_model.checker.report.counterexamples import displayed_trace, trace_json
+from malachi_model.checker.report.counterexamples import displayed_trace, printed_trace, trace_json
 from malachi_model.checker.report.expectations import ExpectedSearch, expectation_of, scope_of
 from malachi_model.checker.report.explanations import (
     Explanation,
@@ -20,7 +18,10 @@ from malachi_model.checker.report.explanations import (
     heading_of,
 )
 from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.sequence_diagrams import TERMS, SequenceDiagram, diagram_of_trace
+from malachi_model.checker.report.sequence_diagrams import (
+    SequenceDiagram,
+    diagram_of_steps,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
@@ -32,12 +33,6 @@ UNBROKEN = "No seeded defect or known bug violates it. Only its unit tests do (t
 
 
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
-
-NAMES = (
-    "(f1 is a frontend, b1 a storage broker, and r0.s1 segment 1 of range 0."
-    " `produces a0` sends the record a, with the key 0.)"
-)
-"""The legend for the run of a script."""
 
 WIDTH = 110
 """The line width for the facts of an explanation, in characters."""
@@ -66,12 +61,15 @@ class DisplayedRun:
     again: str = ""
     trace: Mapping[str, object] | None = None
     legend: tuple[str, ...] = ()
-    """Lines that explain the names in the steps."""
+    """The paragraphs above the steps: what happened, and what the names mean."""
     scene: SequenceDiagram | None = None
 
     def message_lines(self, number: int) -> list[str]:
-        """Return the lines on the messages and holes of step `number`, counted from 1."""
-        return [*self.scene.steps[number - 1].lines()] if self.scene else []
+        """Return the lines on the messages and marks of step `number`, counted from 1."""
+        if self.scene is None:
+            return []
+        step = self.scene.steps[number - 1]
+        return [*step.lines(), *step.mark]
 
 
 def heading(found: Explanation) -> str:
@@ -209,13 +207,16 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
         yield UNBROKEN
         return
     yield f"{told.words}:"
-    yield from told.legend
+    for paragraph in told.legend:
+        yield from ("", escape_cell(paragraph))
     for number, (phrase, rows) in enumerate(told.steps, 1):
         yield ""
         if told.loop == number - 1:
             yield FOREVER
             yield ""
         yield f"{number}. {escape_cell(phrase)}"
+        if lines := told.message_lines(number):
+            yield from ("", *(f"    {line}" for line in ("```text", *lines, "```")))
         if rows:
             yield ""
             yield "    | part | before | after |"
@@ -246,8 +247,11 @@ def escape_cell(text: str) -> str:
 def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
     """Prepare a counterexample for display: its steps and its sequence diagram."""
     scope, law = scope_of(record), trace.law
-    scene = diagram_of_trace(record.build(), trace, hole_of(record.name))
-    changes = step_changes(displayed_trace(scope, trace))
+    story = record.story(trace)
+    scene = diagram_of_steps(tuple(story.run.steps), story.model.name)
+    opening = " ".join(["What happened:", *story.opening()])
+    scene = replace(scene, opening=opening)
+    changes = step_changes(printed_trace(scope, trace))
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += (
         [] if trace.loop is None else [f"from step {trace.loop + 1} on, the steps repeat for ever"]
@@ -257,9 +261,6 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
     # `defects` shows a fault in its own scope, where it may break another invariant.
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
     again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
-    legend = [NAMES] if is_scripted(record.scope) else []
-    labels = " ".join(move.label for move in trace.moves)
-    legend += [f"({TERMS[each]})" for each in ("is asked", "things settle") if each in labels]
     return DisplayedRun(
         words=f"{caption}, in the scope {record.scope}",
         steps=tuple((step.label, rows) for step, rows in zip(scene.steps, changes, strict=True)),
@@ -268,7 +269,7 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
         diagram=sequence_diagrams.sequence_mermaid(scene, notes),
         again=f"malachi-model {again}",
         trace=trace_json(displayed_trace(scope, trace)),
-        legend=tuple(legend),
+        legend=(opening, story.legend(story.step_lines())),
         scene=scene,
     )
 
@@ -395,7 +396,7 @@ class StateTables:
 def state_tables(trace: Trace) -> StateTables:
     """Return the states of a trace as tables of fields and values.
 
-    The trace's states must already be in display form, as `displayed_trace` returns them.
+    The trace's states must already be in display form, as `printed_trace` returns them.
     """
     moves = (move.parts for move in trace.moves)
     states = [field_texts(parts) for parts in (trace.initial, *moves)]
@@ -465,7 +466,7 @@ def build_story(found: Explanation, trace: Trace) -> Story:
     told = displayed_run(found, record, trace)
     assert told.scene is not None, "a displayed counterexample has a diagram"
     svg = sequence_diagrams.sequence_svg(told.scene, f"{record.name} {record.title}", notes)
-    return Story(found, told, svg, state_tables(displayed_trace(scope_of(record), trace)), trace)
+    return Story(found, told, svg, state_tables(printed_trace(scope_of(record), trace)), trace)
 
 
 def expected_search_for(found: Explanation) -> ExpectedSearch:

@@ -9,8 +9,8 @@ from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.simulator.actions import Ask, Deliver, Drop, Elapse
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.model.network.simulator.transport import Played
-from malachi_model.checker.report.messages import Kind, Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import SequenceDiagram
+from malachi_model.checker.report.shown_steps import Kind, Message, ShownStep
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import Address
 

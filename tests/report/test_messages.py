@@ -10,12 +10,13 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import hole_of
-from malachi_model.checker.report.messages import Message, replay_steps
+from malachi_model.checker.report.messages import replay_steps
 from malachi_model.checker.report.sequence_diagrams import (
     diagram_of_trace,
     legend_of,
     sequence_mermaid,
 )
+from malachi_model.checker.report.shown_steps import Message
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request

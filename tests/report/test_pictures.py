@@ -20,11 +20,11 @@ from malachi_model.checker.report.diagrams import (
     drawings,
     render_svg,
 )
-from malachi_model.checker.report.messages import Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import (
     SequenceDiagram,
     sequence_svg,
 )
+from malachi_model.checker.report.shown_steps import Message, ShownStep
 from malachi_model.checker.report.stories import FieldRow, Story, state_tables, stories
 from malachi_model.checker.search.report import LawReport, Move, Trace
 from malachi_model.checker.tools.explain.by_name import explanation_of

@@ -4,8 +4,8 @@ from contextlib import contextmanager
 
 from malachi_model.checker.model.network.simulator.actions import Deliver, Drop, LoseDisk, Stop
 from malachi_model.checker.model.network.wording import message_text
-from malachi_model.checker.report.messages import Message, ShownStep
 from malachi_model.checker.report.sequence_diagrams import SequenceDiagram, sequence_svg
+from malachi_model.checker.report.shown_steps import Message, ShownStep
 from malachi_model.checker.report.target_diagrams import ANSWERS
 from malachi_model.reference.target.messages import AddVnode, Describe
 from tests.support.target_stage import Stage, batch, either, kind

@@ -23,6 +23,7 @@ from malachi_model.checker.conform.reports.markdown import (
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.citations import implementers, place_of_invariant
 from malachi_model.checker.report.expectations import DefectsAndFindings
+from malachi_model.checker.report.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.target_defects import TargetResult
 from malachi_model.checker.search.report import LawReport, Report, Trace
@@ -323,7 +324,8 @@ def _errors(
         if broken.scope.is_target or _shows_failure(broken.scope, searched, failure):
             run = _run_text(broken.scope, broken.trace, searched, failure)
         else:
-            steps = (f"{number}. {move.label}" for number, move in enumerate(broken.trace.moves, 1))
+            told = replay_steps(broken.scope.build(), broken.trace)
+            steps = (f"{number}. {step.label}" for number, step in enumerate(told, 1))
             run = f"{'; '.join(steps)}\n{broken.scope.command}"
         said = f"{_rule_sentence(law)}\n{run}\n{_edits_text(edits)}"
         yield said.strip(), {**where, "title": f"{law.clause}: {law.name}"}

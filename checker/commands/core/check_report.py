@@ -23,13 +23,11 @@ from malachi_model.checker.report.failures import (
     MOST,
     WIDTH,
     broken_lines,
-    code_lines,
-    counterexample_lines,
     heading_line,
-    opening_lines,
     wrap_sentence,
 )
 from malachi_model.checker.report.known_causes import findings_shown_by, may_be_known
+from malachi_model.checker.report.malachi_stories import story_of_scope
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.severity import severity_of
 from malachi_model.checker.search.audit import AuditError
@@ -443,16 +441,16 @@ def failure_lines(
             scope, trace = shrunk
     edited = edits.edited_definitions()
     effect = first_changed_step(scope, trace, edited)
-    steps, is_abridged = counterexample_lines(scope, trace, effect, is_whole=is_whole)
+    told = story_of_scope(scope, trace, edited)
+    is_abridged = told.is_long and not is_whole
     which = " to the most harmful one" if others else ""
     # The harm of a broken rule may need the acts that shrinking has removed.
     harmful = (
         (first.scope, first.trace) if source and law.name not in INVARIANTS else (scope, trace)
     )
     harm = describe_harm(*harmful, is_edited=effect is not None)
-    yield from ("", *opening_lines(law, harm, effect))
-    yield from (heading_line(scope, trace, which, source), *steps, "")
-    yield from code_lines(edited, effect)
+    heading = heading_line(scope, trace, which, source)
+    yield from ("", *told.lines(harm, heading, is_whole=is_whole), "")
     yield from broken_lines(scope, law, harm)
     if earlier := scope.without[len(first.scope.without) :]:
         yield names_line("  On the way, it violates: ", earlier)
@@ -509,7 +507,7 @@ def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
     assert report.trace is not None, "an invariant is violated"
     law = report.trace.law
-    yield from counterexample_lines(scope, report.trace, None, is_whole=False)[0]
+    yield from story_of_scope(scope, report.trace).step_lines(is_whole=False)
     yield f"This violates {law.name} [{law.clause}]. See it again: {scope.command}"
 
 

@@ -31,7 +31,12 @@ from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase, 
 from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
+from malachi_model.checker.model.cases.scope_cases import new_scope_run
+from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.counterexamples import save_exported
+from malachi_model.checker.report.malachi_stories import story_of
+from malachi_model.checker.report.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, progress_line
@@ -40,7 +45,8 @@ from malachi_model.checker.support.verdicts import (
     Untested,
     conclude,
 )
-from malachi_model.checker.support.wording import counted, cut_middle, printable
+from malachi_model.checker.support.wording import counted, cut_middle, printable, wrapped
+from malachi_model.checker.versions.edits import edited_definitions
 
 SUFFIX = ".toml"
 SHOWN = 20
@@ -191,11 +197,7 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:
-        width = len(str(len(result.taken)))
-        for number, step in enumerate(result.taken, 1):
-            yield f"{number:>{width}}. {step.said}"
-            for line in step.changes or ("nothing changes",):
-                yield f"{'':>{width}}    {line}"
+        yield from told_lines(result)
     for departure in result.departures[:SHOWN]:
         yield from indented(departure.text())
     if len(result.departures) > SHOWN:
@@ -208,6 +210,34 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
     yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
     if result.verdict == "undecided":
         yield f"  {result.why_undecided}: {advice_for_undecided(result)}"
+
+
+def told_lines(result: CaseResult) -> Iterator[str]:
+    """Yield each step of a case with what it has changed."""
+    if isinstance(result.case, ScopeCase):
+        yield from scope_case_lines(result.case)
+        return
+    width = len(str(len(result.taken)))
+    for number, step in enumerate(result.taken, 1):
+        yield f"{number:>{width}}. {step.said}"
+        for line in step.changes or ("nothing changes",):
+            yield f"{'':>{width}}    {line}"
+
+
+def scope_case_lines(case: ScopeCase) -> list[str]:
+    """Return the story of a case in a scope. It tells of a harm only if the run has done one."""
+    scope, run = scope_named(case.world.scope), new_scope_run(case)
+    assert scope is not None, "the case has been run"
+    broken = {(each.law, each.step) for each in run.result().broken}
+    trace = run.trace()
+    change = defect_in(scope) if case.world.defect else None
+    if change is None and not (case.world.finding or case.world.remedy):
+        change = edit_in(scope, edited_definitions())
+    story = story_of(scope, run.model, trace, change, hole_of(case.world.finding or ""))
+    if (trace.law.name, len(trace.moves)) in broken:
+        return story.lines()
+    steps = story.step_lines()
+    return [*wrapped(story.legend(steps)), *steps]
 
 
 def advice_for_undecided(result: CaseResult) -> str:

@@ -398,6 +398,13 @@ class Cluster:
         """Add a phrase to this step's description in the trace."""
         self.report(phrase)
 
+    def about(self, _topic: str, phrase: str) -> str:
+        """Return a phrase that names ranges without their topic, as saved cases expect it.
+
+        A report overrides this hook to learn the topic.
+        """
+        return phrase
+
     def detail(self, phrase: str) -> None:
         """Add a phrase about a single message to the trace, unless the act is atomic."""
         if not self.is_atomic:

@@ -293,7 +293,7 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
         ending = (error, len(answers) == most, is_elsewhere)
         found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
         if not is_elsewhere:
-            cluster.say(_describe_pages(found[-1]))
+            cluster.say(cluster.about(found[-1].range_id.topic, _describe_pages(found[-1])))
     if not cluster.setup.has_instant_delivery:  # only then can a copy outlive its topic
         read = frozenset(each for it in found for each in it.sources)
         unlisted = read.difference(metadata_of(cluster.control, asked.topic).ranges)

@@ -329,7 +329,8 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
     ends, mute, unconfirmed = [], set(), {}
     for segment_id, segment in cluster.rules.last_segments(ranges.metadata(cluster.front)):
         end, replicas = edge_of(segment), segment.replica_set
-        fault = f"the primary of r{segment_id.range_id.seq} is mute"
+        topic, number = segment_id.range_id
+        fault = cluster.about(topic, f"the primary of r{number} is mute")
         is_asked = end is None and replicas and cluster.is_up(replicas[0])
         if is_asked and not cluster.injects_fault("recoveries", fault):
             _send_tail_to_followers(cluster, segment_id, segment)
@@ -374,7 +375,7 @@ def _apply_recovery(
         if range_id in heard.mute:
             cluster.emit(Unanswered(range_id, before))
         if range_id in cluster.front.unrecovered:
-            cluster.say(f"r{range_id.seq} is unrecovered")
+            cluster.say(cluster.about(range_id.topic, f"r{range_id.seq} is unrecovered"))
 
 
 def _record_unconfirmed_ends(cluster: Cluster, heard: Heard) -> None:

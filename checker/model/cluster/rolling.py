@@ -187,7 +187,7 @@ def next_parent(cluster: Cluster, parents: RangeIds, handled: RangeIds, has_wait
     """
     if cluster.rules.is_due(parents, handled):
         names = " and ".join(f"r{each.seq}" for each in parents)
-        cluster.detail(f"{cluster.name} asks to retire {names}")
+        cluster.detail(cluster.about(parents[0].topic, f"{cluster.name} asks to retire {names}"))
         cluster.front, reply = cluster.rules.reshape(cluster.front, parents, cluster.tell)
         # Between the steps of a split, a producer may open the next head.
         # A script may also name a range that an earlier fault has kept from being made.

@@ -51,19 +51,16 @@ def witness_defects(law: str) -> Iterator[Defect]:
         yield replace(fault, steps=len(trace.moves))
 
 
-def find_harm(defect: Defect) -> tuple[str, Trace] | None:
-    """Search for a scope in which a defect harms users; return it with a trace, or None."""
-    for scope in dict.fromkeys(_candidate_scopes(defect)):
+def find_harm(defect: Defect, *, is_quick: bool = False) -> tuple[str, Trace] | None:
+    """Search for a scope in which a defect harms users; return it with a trace, or None.
+
+    With `is_quick`, only the scopes that `harms.toml` lists for the defect are searched.
+    """
+    listed = [it for it, names in _harm_entries()["shown"].items() if defect.name in names.split()]
+    for scope in listed if is_quick else dict.fromkeys([*listed, *CLIENT_SCOPES]):
         report = search(judged_by(defect.put_into(scope), HARMS))
         if report.stopped_by is not None:
             raise KeyboardInterrupt
         if report.trace is not None:
             return scope, report.trace
     return None
-
-
-def _candidate_scopes(defect: Defect) -> Iterator[str]:
-    """Yield the scopes in which to search for a defect's harm, those of `harms.toml` first."""
-    shown = _harm_entries()["shown"].items()
-    yield from (scope for scope, names in shown if defect.name in names.split())
-    yield from CLIENT_SCOPES

@@ -15,6 +15,7 @@ from malachi_model.checker.model.cases.case_judge import checked_invariants, tak
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, CallStep, MessageStep
 from malachi_model.checker.model.cases.machine import MadeCall
 from malachi_model.checker.model.invariants.bindings import all_invariants
+from malachi_model.checker.report.notation import segment_text
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.checker.tools.explorer import snapshots
 from malachi_model.checker.tools.explorer.call_lines import call_in_words, format_briefly
@@ -252,7 +253,7 @@ def describe_taken(step: AnyStep, made: MadeCall | None) -> str:
         case Latch(end):
             said = f"the log is closed at {end}"
         case Roll(_, segment_id) | (Roll(_, segment_id),):
-            said = f"a fence for s{segment_id.seq}"
+            said = f"a fence for {segment_text(segment_id)}"
         case _:
             said = format_briefly(made.shown)
     if not isinstance(step, CallStep):

@@ -19,6 +19,7 @@ from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.model import answers_in
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.report.answer_harm import describe_answer
+from malachi_model.checker.report.notation import record_text, segment_text
 from malachi_model.checker.report.symptoms import SYMPTOMS
 from malachi_model.checker.tools.explorer.marks import (
     Mark,
@@ -80,16 +81,13 @@ def harm_in_answer(answer: answers.Answer, law: str) -> Harm:
     if isinstance(answer, answers.Holding):
         if answer.copies:
             return Harm(text, (HarmedRecord(Mark.EXPOSED, answer.value),))
-        lost = loss_sentence([record_name(answer.value)])
+        lost = loss_sentence([record_text(answer.value)])
         why = "None of the replicas that the control plane lists has it."
         return Harm(f"{lost} {why}", (HarmedRecord(Mark.LOST, answer.value),))
     if isinstance(answer, answers.Consumed):
         return Harm(text, tuple(sorted(set(_misread_records(answer, law)))))
     if isinstance(answer, answers.Lookup):
         return Harm(f"A client gets an outdated or false reply. {text}")
-    if isinstance(answer, answers.Retained):
-        when = "removed too early" if answer.is_removed else "kept too long"
-        return Harm(f"Records are {when}. {text}")
     return Harm(text)
 
 
@@ -172,11 +170,12 @@ def _hidden_by_the_listing(before: DrawnCluster, after: DrawnCluster) -> Harm | 
         first = min(lost)
         edge = edge_of(_listing(after).segments[first.segment_id])
         why = (
-            f"Consumers read s{first.segment_id.seq} only below its sealed end, {edge}, so they"
-            f" never get offset {first.offset}."
+            f"Consumers read {segment_text(first.segment_id)} only below its sealed end, {edge},"
+            f" so they never get offset {first.offset}."
         )
     elif lost := _unlisted(after) - _unlisted(before):
-        why = f"The control plane does not list s{min(lost).segment_id.seq}, so nobody reads it."
+        segment = segment_text(min(lost).segment_id)
+        why = f"The control plane does not list {segment}, so nobody reads it."
     else:
         return None
     return Harm(f"{loss_sentence(_names(lost))} {why}", _marked(Mark.LOST, lost))

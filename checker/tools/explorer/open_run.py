@@ -166,7 +166,7 @@ class Walk:
             ranked = [
                 (
                     each.token == own.token,
-                    SequenceMatcher(None, each.label, own.label).ratio(),
+                    SequenceMatcher(None, each.label, own.text).ratio(),
                     each,
                 )
                 for each in stages.matching_choices(stage.choices(taken), own.token)
@@ -177,10 +177,10 @@ class Walk:
             except ExplorerError:
                 visit = None
             if visit is None:
-                notes.append(f"Step {number} cannot happen here: {own.label}.")
+                notes.append(f"Step {number} cannot happen here: {own.text}.")
             else:
                 taken.append(visit)
-                notes += [f"Step {number} here: {visit.label}."] * (visit.label != own.label)
+                notes += [f"Step {number} here: {visit.text}."] * (visit.label != own.label)
             aligned.append(taken[-1])
         return aligned, notes
 
@@ -206,7 +206,7 @@ class Walk:
             return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. {failure}",
                 tuple(each.token for each in way[1:]),
-                tuple(stages.readable(each.label) for each in moves),
+                tuple(stages.readable(each.text) for each in way[1:]),
             )
         states, other = counted(report.states, "state"), " other" * bool(broken)
         if report.stopped_by is not None:

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from malachi_model.checker.report.notation import range_text, segment_text
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer import snapshots
 from malachi_model.checker.tools.explorer.marks import Mark, worst
@@ -82,10 +83,9 @@ def _with_keys(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
 
 
 def draw_clusters(*clusters: DrawnCluster, has_ranges: bool = False) -> list[list[Box]]:
-    """Return a picture (a list of boxes) of each cluster, with the same naming scheme in all.
+    """Return a picture (a list of boxes) of each cluster, with the same detail in all.
 
-    Names include the topic if there are several topics. They include the range if there are several
-    ranges, or if `has_ranges` is set.
+    Ranges are drawn if there are several, or if `has_ranges` is set.
     """
     views = [front.view for each in clusters for front in each.frontends.values()]
     views += [each.plane for each in clusters if each.plane is not None]
@@ -108,12 +108,12 @@ class Detail:
     has_replicas: bool
 
     def range_name(self, range_id: RangeId) -> str:
-        """Return the name of a range: `r0` or `t.r0`."""
-        return f"{range_id.topic}." * self.has_topics + f"r{range_id.seq}"
+        """Return the name of a range, such as `t/r0`."""
+        return range_text(range_id)
 
     def segment_name(self, segment_id: SegmentId) -> str:
-        """Return the name of a segment: `s1`, `r0.s1` or `t.r0.s1`."""
-        return f"{self.range_name(segment_id.range_id)}." * self.has_ranges + f"s{segment_id.seq}"
+        """Return the name of a segment, such as `t/r0/s1`."""
+        return segment_text(segment_id)
 
     def describe_segment(self, segment: Segment) -> str:
         """Describe a segment as the control plane or a view lists it."""
@@ -176,7 +176,9 @@ class ClusterDrawing:
             if each.mark is Mark.LOST and not any(map(each.is_about, stored))
         }
         cells = [
-            Box("record", "", f"{snapshots.record_name(value)} ✗", style="harmed", note=Mark.LOST)
+            Box(
+                "record", "", f"{self.cluster.record_name(value)} ✗", style="harmed", note=Mark.LOST
+            )
             for value in sorted(gone)
         ]
         if cells:
@@ -187,7 +189,12 @@ class ClusterDrawing:
         detail = self.detail
         for range_id, block in sorted(listed.ranges.items()):
             segments = [
-                Box("listed", f"s{each.seq}", detail.describe_segment(one), style=one.state.value)
+                Box(
+                    "listed",
+                    detail.segment_name(each),
+                    detail.describe_segment(one),
+                    style=one.state.value,
+                )
                 for each, one in sorted(listed.segments.items())
                 if each.range_id == range_id
             ] or [Box("nothing", text="no segment")] * (len(listed.ranges) == 1)
@@ -345,7 +352,7 @@ class ClusterDrawing:
         """Return the box for one stored record."""
         stored, name = (
             StoredRecord(segment_id, offset, record.value),
-            snapshots.record_name(record.value),
+            self.cluster.record_name(record.value),
         )
         is_acknowledged = stored in self.cluster.acknowledged
         if mark := self.mark_of(stored):

@@ -9,12 +9,20 @@ from typing import Any
 
 from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_types import Violated
+from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.findings.assumptions import Assumption
 from malachi_model.checker.model.findings.findings import Finding
 from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.promises.harm import INVARIANTS as GUARANTEES
-from malachi_model.checker.report.messages import ShownStep, keep_relevant_holes
+from malachi_model.checker.report.marked_steps import Change, marked_run
+from malachi_model.checker.report.messages import keep_relevant_holes
 from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, sequence_svg
+from malachi_model.checker.report.shown_steps import ShownStep
+from malachi_model.checker.report.state_texts import state_text
+from malachi_model.checker.report.story_parts import DEFECT
+from malachi_model.checker.search.report import Move, Trace
+from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, decode_text
@@ -39,7 +47,14 @@ from malachi_model.checker.tools.explorer.screen_types import (
     clause_violation,
 )
 from malachi_model.checker.tools.explorer.snapshots import DrawnCluster
-from malachi_model.checker.tools.explorer.stages import FAULTS, Choice, Path, Stepper, readable
+from malachi_model.checker.tools.explorer.stages import (
+    FAULTS,
+    Choice,
+    ModelStepper,
+    Path,
+    Stepper,
+    readable,
+)
 from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
 from malachi_model.spec.premises import in_words
 
@@ -79,7 +94,7 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
         walk.beside = request.beside
     if request.swap and walk.beside:
         walk.swap_rules()
-    end = f"{counted(steps, 'step')}, to: {readable(last.label)}"
+    end = f"{counted(steps, 'step')}, to: {readable(last.text)}"
     left = str(replace(before, at=steps, state="")), end
     return replace(
         screen_of(walk),
@@ -91,9 +106,17 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
 
 
 def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
-    """Return a run's steps for display, with only the holes that matter to this run marked."""
+    """Return a run's steps for display, with marks for its defect and the holes that matter."""
     steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
-    return keep_relevant_holes(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
+    kept = keep_relevant_holes(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
+    stage = walk.stage
+    if not (isinstance(stage, ModelStepper) and isinstance(evidence_named(walk.rule), Defect)):
+        return kept
+    correct = walk.subject.stepper_for(subjects.SPECIFIED)
+    assert isinstance(correct, ModelStepper), "all rules of a scope have a model"
+    moves = tuple(Move(each.step, each.label, each.parts) for each in walk.path[1:])
+    trace, change = Trace(stage.first.parts, moves, NO_LAW), Change(DEFECT, lambda: correct.model)
+    return tuple(marked_run(stage.model, trace, kept, stage.show, change).steps)
 
 
 def diagram_of(walk: Walk) -> str:
@@ -115,6 +138,7 @@ def screen_of(walk: Walk) -> Screen:
         for at, it in enumerate(steps)
         if it.holes
     }
+    opened |= {at: "⚠ the defect matters here" for at, it in enumerate(steps) if it.mark}
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
@@ -142,7 +166,7 @@ def screen_of(walk: Walk) -> Screen:
             each for each in rule_menu(subject.scope, subject.rule) if each.name != walk.rule
         ],
         guide=guide,
-        messages=[*steps[walk.at].lines()],
+        messages=[*steps[walk.at].lines(), *steps[walk.at].mark],
     )
 
 
@@ -245,9 +269,16 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         verdict + " in the reference, which the picture shows" * bool(failed),
         failed + broken,
         [*map(readable, notes), *path[-1].notes],
-        stage.values(path[-1]),
+        _printed_values(stage, path),
         [f"{in_words(name)} {clause}" for name, clause in stage.laws.items()],
     )
+
+
+def _printed_values(stage: Stepper, path: Path) -> dict[str, str]:
+    """Return all components of a run's last state, as counterexamples print them."""
+    if not isinstance(stage, ModelStepper):
+        return stage.values(path[-1])
+    return {name: shown(value) for name, value in state_text(path[-1].parts, stage.show).items()}
 
 
 def harms_of_run(stage: Stepper, path: Path) -> dict[Violated, Harm | None]:

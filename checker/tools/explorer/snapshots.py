@@ -17,6 +17,13 @@ from malachi_model.checker.model.mechanisms import fencecore
 from malachi_model.checker.model.mechanisms import variables as part
 from malachi_model.checker.model.promises.notes import History
 from malachi_model.checker.model.scopes.building import initial_view
+from malachi_model.checker.report.notation import (
+    range_text,
+    record_text,
+    segment_text,
+    small_model_text,
+)
+from malachi_model.checker.report.state_texts import is_cluster
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
@@ -103,6 +110,12 @@ class DrawnCluster:
     cursors: list[tuple[str, RangeId, vocabulary.ConsumeCursor]] = field(default_factory=list)
     facts: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
     """Further facts to display, grouped by the participant that they describe."""
+    is_scripted: bool = False
+    """Whether a script has named its records. In a case of calls, their values are the user's."""
+
+    def record_name(self, value: bytes) -> str:
+        """Return the name under which a record is drawn."""
+        return record_text(value) if self.is_scripted else record_name(value)
 
     def acknowledge(self, batch: Acknowledged) -> None:
         """Record that the records of a batch were acknowledged to a client at their offsets."""
@@ -148,10 +161,17 @@ def format_bytes(content: bytes) -> str:
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}…"
 
 
-def format_records(records: Iterable[vocabulary.Record]) -> str:
+def quoted(value: bytes) -> str:
+    """Return a record's value in quotes."""
+    return f"“{format_bytes(value)}”"
+
+
+def format_records(
+    records: Iterable[vocabulary.Record], name: Callable[[bytes], str] = quoted
+) -> str:
     """Format the last few records of a list, with their offsets if they have any."""
     said = [
-        f"“{format_bytes(each.value)}”" + f" at offset {each.offset}" * (each.offset is not None)
+        name(each.value) + f" at offset {each.offset}" * (each.offset is not None)
         for each in records
     ]
     return f"{len(said)} records, ending with " * (len(said) > FEW) + ", ".join(said[-FEW:])
@@ -182,7 +202,7 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
     """Convert a model state to a `DrawnCluster`. `show` formats variables of unknown types."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
         return _fencecore_cluster(parts)
-    cluster = DrawnCluster(now=NOW)
+    cluster = DrawnCluster(now=NOW, is_scripted=is_cluster(parts))
     cluster.frontends = {name: each for name, each in parts.items() if isinstance(each, Frontend)}
     for name, value in parts.items():
         owner = re.split(r"[./]", name)[0]
@@ -265,22 +285,26 @@ def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool
             cluster.brokers = {each: each not in value.down for each in sorted(known | value.down)}
             cluster.now = value.now
             for each, broker in sorted(value.damaged):
-                cluster.facts[OTHERS][f"{part.segment_label(each)} at {broker}"] = "damaged"
+                cluster.facts[OTHERS][f"{segment_text(each)} at {broker}"] = "damaged"
         case Callers():
             for who, begun in sorted(value.refreshes.items()):
                 cluster.reads += [(who, each.read.view) for each in begun if each.read]
             for who, _, request in value.held:
-                cluster.facts[PRODUCERS][format_records(request.records)] = f"held by {who}"
+                cluster.facts[PRODUCERS][format_records(request.records, record_text)] = (
+                    f"held by {who}"
+                )
         case History():
             cluster.acknowledged |= {
                 each for each, _ in cluster.stored_records() if each.value in value.acknowledged
             }
-            told = ", ".join(map(format_bytes, sorted(value.acknowledged)))
+            told = ", ".join(map(record_text, sorted(value.acknowledged)))
             cluster.facts[PRODUCERS]["acknowledged"] = told or "nothing"
             for (_, range_id), mark in sorted(value.bookmarks.items()):
                 cluster.cursors.append(("consumer", range_id, mark.cursor))
                 given = vocabulary.Page(mark.records, mark.cursor, mark.skips)
-                cluster.facts[CONSUMERS][f"got of r{range_id.seq}"] = page_in_words(given)
+                cluster.facts[CONSUMERS][f"got of {range_text(range_id)}"] = page_in_words(
+                    given, record_text
+                )
         case Budget(acts=acts, faults=faults, start=start):
             cluster.facts[LEFT] |= {"setting up": counted(len(start), "action")} if start else {}
             cluster.facts[LEFT] |= {"acts": str(acts), "faults": str(faults)}
@@ -300,9 +324,9 @@ def _carried_message(task: Task) -> MessageInFlight | None:
     """Return the batch, fence or reply that a pending action of a script delivers, or None."""
     match task.given:
         case (_, vocabulary.Dispatch() as sent, reply):
-            return message_of(task.front, format_records(sent.records), sent, reply)
+            return message_of(task.front, format_records(sent.records, record_text), sent, reply)
         case (_, vocabulary.Dispatch() as sent, *_):  # on its way to the primary or a follower
-            return message_of(task.front, format_records(sent.records), sent)
+            return message_of(task.front, format_records(sent.records, record_text), sent)
         case (vocabulary.Roll() as roll,):
             return message_of(task.front, "", roll)
         case (*_, vocabulary.Roll() as roll, end, size):
@@ -315,7 +339,10 @@ def _add_other_state(
     cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts
 ) -> None:
     """Add a state variable of any remaining kind to the reads, cursors or facts of `cluster`."""
-    facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
+    facts, words = (
+        cluster.facts,
+        {small_model_text(key): small_model_text(shown(each)) for key, each in said.items()},
+    )
     match value:
         case part.Reading(left, view, is_recovering):
             cluster.reads += [] if view is None else [(owner, view)]
@@ -357,7 +384,7 @@ def _add_other_state(
             facts[owner if owner in cluster.frontends else OTHERS] |= {} if is_idle else words
 
 
-def page_in_words(page: vocabulary.Page | Refusal) -> str:
+def page_in_words(page: vocabulary.Page | Refusal, name: Callable[[bytes], str] = quoted) -> str:
     """Describe the page or the error that a consumer receives."""
     if not isinstance(page, vocabulary.Page):
         return f"error {page.name}"
@@ -367,7 +394,7 @@ def page_in_words(page: vocabulary.Page | Refusal) -> str:
         else f"skip of {format_span(each.from_offset, each.from_offset + each.offsets - 1)}"
         for each in page.skips
     )
-    return "; ".join([format_records(page.records) or "no record", *skips])
+    return "; ".join([format_records(page.records, name) or "no record", *skips])
 
 
 CHANNELS = {

@@ -10,7 +10,9 @@ from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Set
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.cluster.state import Surroundings, Task
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.report.messages import ShownStep, replay_step, shortened_label
+from malachi_model.checker.report.messages import replay_step, shown_label
+from malachi_model.checker.report.shown_steps import ShownStep
+from malachi_model.checker.report.state_texts import state_text
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
@@ -59,6 +61,11 @@ class Visit:
     shown: tuple[ShownStep, ...] = ()
     """The steps up to here with their messages; empty in a case of calls."""
 
+    @property
+    def text(self) -> str:
+        """Its label in the notation of reports."""
+        return self.shown[-1].label if self.shown else self.label
+
 
 Path = Sequence[Visit]
 """The states of a run, from the first one on."""
@@ -71,7 +78,7 @@ class Stepper(Protocol):
     laws: Mapping[str, str]
     """The invariants that are checked at each step, each mapped to its clause."""
     has_ranges: bool
-    """Whether step labels name the range even while there is only one range."""
+    """Whether the picture shows the range even while there is only one range."""
 
     def choices(self, path: Path) -> list[Choice]:
         """Return the steps that are possible at the end of a path."""
@@ -142,7 +149,8 @@ class ModelStepper:
             for step in self.model.steps:
                 for label, values in run_rule(step, [visit.parts[name] for name in step.reads]):
                     after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
-                    token, said = outcome_id(step.name, label), shortened_label(label)
+                    token = outcome_id(step.name, label)
+                    said = shown_label(step, visit.parts, Move(step.name, label, after))
                     if token in found:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
@@ -155,7 +163,7 @@ class ModelStepper:
 
     def _distinguishing_suffix(self, first: Parts, after: Parts) -> str:
         """Return a label suffix that distinguishes two outcomes with the same label."""
-        old, new = self.show(first), self.show(after)
+        old, new = state_text(first, self.show), state_text(after, self.show)
         places = [each for name in old for each in differences(old[name], new[name], name)]
         said = "; ".join(f"{each.path}: {shown(each.after)}" for each in places[:2])
         return f" (in another way{', with ' * bool(said)}{said})"
@@ -194,7 +202,7 @@ class ModelStepper:
         return snapshots.cluster_of(visit.parts, self.show)
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """Return all components of a state as strings, as counterexamples show them."""
+        """Return all components of a state as strings, as saved cases and links have them."""
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
