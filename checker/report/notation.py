@@ -29,7 +29,7 @@ IN_SCRIPT_LABEL = re.compile(
             (
                 r"(?P<verb>\b(?:produces|acknowledges|sends|refuses|holds|does not take"
                 rf"|gives|goes with|not delivered:) )(?P<object>{RECORDS})"
- r"(?P<to> to \w+(?![\w.]))?"
+                r"(?P<to> to \w+(?![\w.]))?"
             ),
             (
                 rf"(?<![\w/.-])(?P<subject>{RECORDS})"

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.spec.vocabulary import SegmentId
 from malachi_model.checker.model.cluster.events import Traced
 from malachi_model.checker.model.cluster.rolling import send_fences
 from malachi_model.checker.model.cluster.state import (
@@ -14,6 +13,7 @@ from malachi_model.checker.report.notation import script_text
 from malachi_model.checker.report.shown_steps import CLIENT, Message, note_on
 from malachi_model.checker.report.state_texts import brief
 from malachi_model.checker.search.model import Parts
+from malachi_model.spec.vocabulary import SegmentId
 
 ClientFact = facts.Requested | facts.Acknowledged | facts.Refused
 

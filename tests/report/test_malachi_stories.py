@@ -43,10 +43,16 @@ def test_both_protocols_name_a_segment_alike():
 @pytest.mark.parametrize(
     ("label", "text"),
     [
-        ("f1 produces b1 f1 r0, but it misses b1", "f1 produces rec-b1 rec-f1 rec-r0, but it misses b1"),
+        (
+            "f1 produces b1 f1 r0, but it misses b1",
+            "f1 produces rec-b1 rec-f1 rec-r0, but it misses b1",
+        ),
         ("b1 b2 reaches r0.s0 at b1 b2", "rec-b1 rec-b2 reaches t/r0/s0 at b1 b2"),
         ("f1 sends b1 to r0.s0 of u", "f1 sends rec-b1 to u/r0/s0"),
-        ("b1 finds b1 down; b1 fails with timeout", "rec-b1 finds b1 down; rec-b1 fails with timeout"),
+        (
+            "b1 finds b1 down; b1 fails with timeout",
+            "rec-b1 finds b1 down; rec-b1 fails with timeout",
+        ),
         ("b2 holds b2", "b2 holds rec-b2"),
         ("r0 gives r0 s0 a_ a-", "t/r0 gives rec-r0 rec-s0 rec-a_ rec-a-"),
     ],
@@ -56,7 +62,8 @@ def test_a_record_never_looks_like_a_node_or_a_range(label, text):
 
 
 @pytest.mark.parametrize(
-    "label", ["f1 creates r1", "f1 deletes r1", "f1 binds t to r1", "f1 hears that the racks are r1 r2"]
+    "label",
+    ["f1 creates r1", "f1 deletes r1", "f1 binds t to r1", "f1 hears that the racks are r1 r2"],
 )
 def test_the_names_that_a_script_chooses_are_kept(label):
     assert script_text(label) == label
@@ -91,7 +98,9 @@ def test_a_fence_that_is_withheld_while_things_settle_is_shown_and_marked():
         return original(front, now, 1_000)
 
     lines = "f1 produces a0", "f1 rolls, but the fence fails", "things settle"
-    step, without, with_it = re.split("with(?:out)? it:", steps_of(*lines, fences_to_send=never_again))
+    step, without, with_it = re.split(
+        "with(?:out)? it:", steps_of(*lines, fences_to_send=never_again)
+    )
 
     assert "f1 does not send the fence of t/r0/s0" in step.partition("things settle")[2]
     assert "f1 sends the fence of t/r0/s0" in without
@@ -113,7 +122,9 @@ def test_a_defect_has_its_harm_a_legend_and_its_step_with_and_without_it(capsys)
 
 @pytest.mark.slow
 def test_the_worst_harm_comes_first_and_stored_labels_keep_their_syntax(capsys, tmp_path):
-    report = json.loads(printed(capsys, "findings", "F60", "--format", "json", "--out", str(tmp_path)))
+    report = json.loads(
+        printed(capsys, "findings", "F60", "--format", "json", "--out", str(tmp_path))
+    )
     case = tmp_path / "F60.toml"
 
     for command in (["findings", "F60"], ["explain", "F60"], ["run", "--story", str(case)]):
