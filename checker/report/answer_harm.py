@@ -66,7 +66,7 @@ def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PL
         case answers.Holding(copies, replicas, value):
             record = f"the acknowledged record {record_text(value) if value else ''}".rstrip()
             held = f"{copies} of {counted(replicas, 'listed replica')}"
-            lost = f"{record} is lost: no replica that the control plane lists has it"
+            lost = f"{record} is lost: it is on no listed replica"
             return f"{record} is on {held}" if copies else lost
         case answers.Receipt(reported, stored):
             return f"a producer is told {_places(reported)} for records at {_places(stored)}"

@@ -19,9 +19,10 @@ from malachi_model.checker.report.known_causes import explaining_hole
 from malachi_model.checker.report.marked_steps import Change, MarkedRun, edit_in, marked_run
 from malachi_model.checker.report.messages import replay_steps
 from malachi_model.checker.report.notation import TEXT_TERMS
+from malachi_model.checker.report.severity import STAKES, severity_of
 from malachi_model.checker.report.state_texts import is_cluster, is_of_malachi, state_text
 from malachi_model.checker.report.story_parts import legend_sentences, nodes_sentence, opening_lines
-from malachi_model.checker.report.symptoms import SYMPTOMS
+from malachi_model.checker.report.symptoms import NO_HARM, SYMPTOMS
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
@@ -64,6 +65,9 @@ class RunStory:
             for number, phrase in worst_harms(self.model, trace):
                 yield f"{_capitalised(phrase)} (step {number})."
             return
+        if harm.startswith(NO_HARM):  # which would read as good news at the start
+            yield from self._harm_sentences("")
+            return
         if harm:
             yield _capitalised(harm)
         symptom = SYMPTOMS.get(law.name, "")
@@ -71,6 +75,8 @@ class RunStory:
             yield symptom
         rule = f"the rule {law.clause}" if is_of_malachi(trace.initial) else law.name
         ending = f"This run ends where it breaks {rule}"
+        if not (harm or symptom) and (stake := STAKES.get(severity_of(law.clause))):
+            ending += f", which guards against {stake}"
         yield f"{ending}: {symptom[0].lower()}{symptom[1:]}" if symptom and harm else f"{ending}."
 
     def _cause_sentences(self) -> Iterator[str]:

@@ -25,7 +25,7 @@ from malachi_model.checker.report.messages import messages_of_task, replay_step
 from malachi_model.checker.report.notation import NAMES, record_text, script_text
 from malachi_model.checker.report.reporting_cluster import ReportingCluster
 from malachi_model.checker.report.shown_steps import ShownStep, exchange_lines
-from malachi_model.checker.report.state_texts import Show, state_text
+from malachi_model.checker.report.state_texts import Show, is_cluster, label_text, state_text
 from malachi_model.checker.report.story_parts import DEFECT, EDIT, Mark, Words, mark_lines
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Move, Trace
@@ -75,6 +75,8 @@ class Result(NamedTuple):
     state: Parts
     internals: Mapping[str, object]
     """What else it has returned. This is printed only if nothing else differs."""
+    judged: Sequence[Mapping[str, object]] = ()
+    """The arguments of each call of the invariant, up to the first that violates it."""
 
 
 class Action(NamedTuple):
@@ -102,7 +104,17 @@ def marked_run(
     """Mark the steps of a trace of `model` that a change has affected."""
     if change is None:
         return MarkedRun(steps)
-    actions = list(_actions(model, trace, steps))
+    run = _marked(model, list(_actions(model, trace, steps)), steps, show, change)
+    if run.numbers or not steps or trace.law.verdict != "broken" or is_cluster(trace.initial):
+        return run
+    # An invariant of a small model may call a rule itself, or require that some step is possible.
+    ending = Action(len(steps) - 1, partial(_look_at_end, trace))
+    return _marked(model, [ending], steps, show, change)
+
+
+def _marked(
+    model: Model, actions: Sequence[Action], steps: Sequence[ShownStep], show: Show, change: Change
+) -> MarkedRun:
     marked, numbers, functions, kinds = list(steps), list[int](), set[str](), set[object]()
     for action, correct in zip(actions, _correct_results(actions, change), strict=False):
         if (mark := _mark_between(correct, action.take(model), show)) is None:
@@ -114,7 +126,7 @@ def marked_run(
         marked[action.step] = _with_mark(marked[action.step], action.act, tuple(lines))
         numbers.append(action.step + 1)
         if change.edits:
-            with _noting_calls(functions):
+            with _noting_calls(lambda frame: functions.add(frame.f_code.co_qualname)):
                 action.take(model)
     return MarkedRun(marked, sorted(set(numbers)), frozenset(functions))
 
@@ -189,6 +201,28 @@ def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: M
     return Result(told.label, list(exchange_lines(told.messages)), taken.parts, replies)
 
 
+def _look_at_end(trace: Trace, model: Model) -> Result:
+    """Return what the violated invariant sees in a run's last state, or else what can happen."""
+    end, seen = trace.moves[-1].parts, list[dict[str, object]]()
+
+    def note(frame: FrameType) -> None:
+        if frame.f_code.co_name == trace.law.name:
+            seen.append(dict(frame.f_locals))
+
+    for law in (each for each in model.laws if each.name == trace.law.name):
+        with _noting_calls(note):
+            verdict = "holds" if law.holds(*(end[name] for name in law.reads)) else "is violated"
+        return Result(
+            f"the invariant calls the rules in this state, and {verdict}", (), end, {}, seen
+        )
+    possible = [
+        f"a possible next step: {label_text(outcome.label, end)}"
+        for step in model.steps
+        for outcome in run_rule(step, [end[name] for name in step.reads])
+    ]
+    return Result("", possible, end, {})
+
+
 def _replies(events: Sequence[object]) -> dict[str, object]:
     return {f"the reply of {it.call}": it.reply for it in events if isinstance(it, Event)}
 
@@ -202,20 +236,22 @@ def _mark_between(correct: Result, actual: Result, show: Show) -> Mark | None:
     # The words for a state leave out some fields, such as the size of a sealed segment.
     values = _values(state_text(correct.state, show), state_text(actual.state, show))
     values = values or _values(correct.state, actual.state)
+    for old, new in list(zip(correct.judged, actual.judged, strict=False))[-1:]:
+        values += _values(old, new)
     if not (values or without or with_it):
         values = _values(correct.internals, actual.internals)
     without += (old for old, _ in values)
     with_it += (new for _, new in values)
     if not (without or with_it):
         return None
-    nothing = ["none of that happens"]
+    nothing = ["this does not happen"]
     return Mark((*without, *with_it), without or nothing, with_it or nothing, changes_messages)
 
 
 def _own_messages(own: Result, other: Result) -> list[str]:
     lines = list(Counter(own.messages) - Counter(other.messages))
-    if not lines and Counter(other.messages) - Counter(own.messages):
-        return ["no such message is sent"]
+    if not lines and (missing := list(Counter(other.messages) - Counter(own.messages))):
+        return [f"(missing) {missing[0]}"]
     if lines[MOST_LINES + 1 :]:
         lines[MOST_LINES:] = [f"and {len(lines) - MOST_LINES} more messages"]
     return lines
@@ -244,14 +280,17 @@ def _with_mark(step: ShownStep, act: ShownStep | None, lines: tuple[str, ...]) -
 
 
 @contextmanager
-def _noting_calls(called: set[str]) -> Iterator[None]:
-    """Add the name of each function that the `with` block calls to `called`."""
-
-    def note(frame: FrameType, _event: str, _value: object) -> None:
-        called.add(frame.f_code.co_qualname)
-
+def _noting_calls(note: Callable[[FrameType], None]) -> Iterator[None]:
+    """Give `note` each call that the `with` block makes, also within another such block."""
     before = sys.getprofile()
-    sys.setprofile(note)
+
+    def profile(frame: FrameType, event: Any, value: object) -> None:  # noqa: ANN401 - passed on
+        if event == "call":
+            note(frame)
+        if callable(before):
+            before(frame, event, value)
+
+    sys.setprofile(profile)
     try:
         yield
     finally:

@@ -20,7 +20,8 @@ from malachi_model.checker.report.answer_harm import (
     worst_harms,
 )
 from malachi_model.checker.report.notation import script_text
-from malachi_model.checker.report.severity import Severity, severity_of
+from malachi_model.checker.report.severity import STAKES, severity_of
+from malachi_model.checker.report.symptoms import NO_HARM
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
@@ -30,12 +31,6 @@ MOST_STATES = 20_000
 """How far a scope is searched for the harm."""
 SEEDS = range(50)
 """The seeds in whose runs, with and without repairs, the harm of an edit is looked for."""
-STAKES = {
-    Severity.LOSS: "lost records",
-    Severity.DISORDER: "wrong offsets and wrong order",
-    Severity.MISREADING: "wrong answers to consumers",
-    Severity.STANDSTILL: "work that never ends",
-}
 
 
 def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
@@ -55,7 +50,7 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             return harm
     stake = STAKES.get(severity_of(trace.law.clause))
     guard = f" The rule guards against {stake}." if stake else ""
-    return f"no harm to a client was found yet.{guard}"
+    return NO_HARM + guard
 
 
 def describe_defect_harm(defect: Defect) -> str:

@@ -30,6 +30,13 @@ PROPERTIES: Mapping[Severity, tuple[str, ...]] = MappingProxyType(
 
 The violation of a property that is not listed here does no harm by itself.
 """
+STAKES = {
+    Severity.LOSS: "lost records",
+    Severity.DISORDER: "wrong offsets and wrong order",
+    Severity.MISREADING: "wrong answers to consumers",
+    Severity.STANDSTILL: "work that never ends",
+}
+"""What a rule of each severity guards against."""
 
 
 @cache

@@ -1,7 +1,8 @@
-"""Says what has gone wrong when an invariant of a small model, without clients, is violated."""
+"""Says what has gone wrong when an invariant is violated that is not about an answer to a client."""
 
 from collections.abc import Mapping
 
+NO_HARM = "no harm to a client was found yet."
 SYMPTOMS: Mapping[str, str] = {
     law: sentence
     for laws, sentence in {
@@ -52,6 +53,8 @@ SYMPTOMS: Mapping[str, str] = {
         "a_range_has_at_most_one_head": "A range has two segments that take records, so two records"
         " can get the same offset.",
         "a_range_can_take_writes_again": "A range never takes records again.",
+        "an_owed_roll_is_due_again_past_its_window": "A frontend does not send a fence again when"
+        " it is due, so the segment stays unsealed, and retention cannot delete its records.",
         "no_batch_is_held_for_ever": "A producer never gets a reply.",
         "a_retry_does_not_return_to_the_closed_segment": "A frontend goes back to a fenced segment,"
         " which will refuse its batch again.",

@@ -196,7 +196,7 @@ def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_re
     golden("check", " ".join(changed.stdout.split()))
     steps = re.search(r"new states, the first after (\d+) steps:\n((?: +\d.*\n)+)", changed.stdout)
     assert len(steps[2].splitlines()) == int(steps[1])
-    assert "records that s0 ends" in steps[2].splitlines()[-1]
+    assert "records that t/r0/s0 ends" in steps[2].splitlines()[-1]
     assert "sealed_at" in changed.stdout
     golden("check", changed.stdout)
     assert verdict_block(changed.stdout).startswith("FAIL (changed): ")

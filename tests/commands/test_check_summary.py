@@ -171,7 +171,7 @@ def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, ar
     screen = "\n".join(said.splitlines()[-SCREEN:])
     assert (code, fits(screen if are_named else said)) == (Exit.BROKEN, True)
     assert said.count(" 1. ") == 1
-    assert "3. f1 records that s0 ends at 1" in screen
+    assert "3. f1 records that t/r0/s0 ends at 1" in screen
     assert f"\nbroken: {SEALED} [ROL-3]\n" in screen
     assert sentence_of("ROL-3") in " ".join(screen.split())
     golden("check", screen)

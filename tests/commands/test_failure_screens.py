@@ -73,7 +73,7 @@ def test_a_run_goes_on_after_a_broken_rule_to_show_the_harm(check):
 def test_a_scope_without_clients_names_a_random_run_that_does_harm(check):
     said = check(LONG_SEAL, "roll-raft")
 
-    assert re.search(r"In a random run, .*: malachi-model simulate .*--seed \d+", harm_of(said))
+    assert re.search(r"in a random run, .* \(malachi-model simulate .*--seed \d+", harm_of(said))
 
 
 def test_the_act_of_the_audit_that_an_edit_changes_is_marked(check):
@@ -81,7 +81,7 @@ def test_the_act_of_the_audit_that_an_edit_changes_is_marked(check):
 
     lines = check(edit, "run-repaired:steps=1: f1 produces a0 b0 c0 at once").splitlines()
 
-    (mark,) = (at for at, each in enumerate(lines) if " ^ the first action " in each)
+    mark = next(at for at, each in enumerate(lines) if "^ THE EDIT MATTERS HERE" in each)
     assert "consumer reads" in next(it for it in lines[mark::-1] if it.startswith("      - "))
 
 

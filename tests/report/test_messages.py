@@ -11,6 +11,7 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.report.messages import replay_steps
+from malachi_model.checker.report.notation import script_text
 from malachi_model.checker.report.sequence_diagrams import (
     diagram_of_trace,
     legend_of,
@@ -40,12 +41,12 @@ def test_the_worst_bug_shows_the_refusal_the_wrong_view_and_the_second_primary()
 
     assert scene.participants == ("client", "f1", "f2", PLANE, "b1", "b2")
     assert arrows(scene.steps[2]) == [
-        ("client", "f2", 'produce "b0"'),
-        ("f2", PLANE, "register_segment r0.s0 from 0 on b2"),
+        ("client", "f2", "produce rec-b0"),
+        ("f2", PLANE, "register_segment t/r0/s0 from 0 on b2"),
         (PLANE, "f2", "refused: segment_exists"),
-        ("f2", "b2", 'append "b0" to r0.s0'),
+        ("f2", "b2", "append rec-b0 to t/r0/s0"),
         ("b2", "f2", "stored, last offset 0"),
-        ("f2", "client", '"b0" acknowledged'),
+        ("f2", "client", "rec-b0 acknowledged"),
     ]
     assert "on b2 (the control plane has: active from 0 on b1)" in scene.steps[2].messages[3].text
     assert faults_of(sequence_mermaid(scene, ["the end"])) == []
@@ -55,10 +56,10 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
     read = arrows(diagram_of_finding("F60").steps[-1])
 
     assert [each for each in read if "client" in each] == [
-        ("client", "f1", "read_consume r0 from start"),
-        ("f1", "client", '"a0" "c0"; go on from r0 at 2'),
+        ("client", "f1", "read_consume t/r0 from start"),
+        ("f1", "client", "rec-a0 rec-c0; go on from t/r0 at 2"),
     ]
-    assert [text for sender, _, text in read if sender == "b1"] == ['"a0"', '"c0"']
+    assert [text for sender, _, text in read if sender == "b1"] == ["rec-a0", "rec-c0"]
 
 
 @pytest.mark.slow
@@ -69,9 +70,9 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
         ("F6", 3, "refused: "),
         ("F15", 3, "segments: none"),
         ("F50", 6, "refused: sealed at 0"),
-        ("F42", 5, "asks no broker; its counters: r0 at 0"),
+        ("F42", 5, "asks no broker; its counters: t/r0 at 0"),
         ("F83", 4, "sets its read horizon to 1, because no majority has confirmed more"),
-        ("F71", 6, "register_segment r0.s1 from 2"),
+        ("F71", 6, "register_segment t/r0/s1 from 2"),
         ("F29", 2, "now lists position of group g in t"),
     ],
 )
@@ -88,8 +89,8 @@ def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause)
 @pytest.mark.parametrize(
     ("name", "notes"),
     [
-        ("F71", [(5, "f2", "counter of r0 at 2, although it just heard that the end is 1")]),
-        ("F83", [(6, "f1", "read horizon of r0 at 1, although it just heard that the end is 2")]),
+        ("F71", [(5, "f2", "counter of t/r0 at 2, although it just heard that the end is 1")]),
+        ("F83", [(6, "f1", "read horizon of t/r0 at 1, although it just heard that the end is 2")]),
         ("F15", []),
     ],
 )
@@ -104,7 +105,7 @@ def test_a_note_says_that_a_frontend_keeps_another_end_than_it_has_heard(name, n
 def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it():
     steps = diagram_of_finding("F83").steps
 
-    assert arrows(steps[0])[0] == ("client", "f1", 'produce "p0"')
+    assert arrows(steps[0])[0] == ("client", "f1", "produce rec-p0")
     assert arrows(steps[3])[:2] == [
         ("f1", "b1", "recovery: where does your copy end?"),
         ("b1", "f1", "ends at 2"),
@@ -124,14 +125,15 @@ def test_the_coordinator_acts_from_the_lane_of_its_frontend():
     failover = diagram_of_finding("F71").steps[3]
 
     assert {it.sender for it in failover.messages if it.kind == "says"} == {"f1"}
-    assert ("f1", "b2", "as coordinator: fence r0.s0") in arrows(failover)
+    assert ("f1", "b2", "as coordinator: fence t/r0/s0") in arrows(failover)
 
 
 def test_the_legend_explains_only_the_words_and_arrows_that_occur():
     scene = diagram_of_finding("F60")
     whole, start = legend_of(scene), legend_of(replace(scene, steps=scene.steps[:2]))
 
-    assert start == 'r0.s0 is segment 0 of range 0. "a0" is a record. A dashed arrow is a reply.'
+    assert all(it in start for it in ("t/r0/s0 is segment 0", "rec-a0 is a record", "dashed arrow"))
+    assert "A view" not in start
     assert all(it in whole for it in ("A view", "A counter", "known bug", "things settle"))
     assert not any(it in whole for it in ("horizon", "coordinator", "cross"))
 
@@ -140,7 +142,7 @@ def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
     """The split follows the seal in the same step, and the view is right after each."""
     split = diagram_of_finding("F42").steps[1]
 
-    assert "split_range r0" in [each.text for each in split.messages]
+    assert "split_range t/r0" in [each.text for each in split.messages]
     assert not any("its view has" in each.text for each in split.messages)
 
 
@@ -159,7 +161,7 @@ def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
 
     _, reaches, answered = replay_steps(*taken("faults", [(each, None) for each in names]))
 
-    assert arrows(reaches) == [("f1", "b3", 'append "f1.1.1" to r0.s0')]
+    assert arrows(reaches) == [("f1", "b3", 'append "f1.1.1" to t/r0/s0')]
     assert arrows(answered) == [("b3", "f1", "stored, last offset 0")]
 
 
@@ -177,7 +179,7 @@ def test_a_lost_answer_is_shown_as_lost():
 
     assert step.messages[1] == Message("loses", PLANE, "f1", "the answer is lost")
     assert [*step.lines()] == [
-        "f1 to control plane: register_segment r0.s0 from 0 on b3 b1 b2 => the answer is lost"
+        "f1 to control plane: register_segment t/r0/s0 from 0 on b3 b1 b2 => the answer is lost"
     ]
 
 
@@ -208,15 +210,15 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
     *earlier, audit = replay_steps(model, trace, hole_of("F15"))
 
     assert trace.moves[-1].label.count(" / ") > 1
-    assert audit.label == f"the audit fails: {trace.moves[-1].label.split(' / ')[-1]}"
+    assert audit.label == f"the audit fails: {script_text(trace.moves[-1].label).split(' / ')[-1]}"
     assert [text for sender, _, text in arrows(audit) if sender == "client"] == [
-        'produce "x0"',
-        "read_consume r0 from r0 at 0",
+        "produce rec-x0",
+        "read_consume t/r0 from t/r0 at 0",
     ]
     assert [it.name for step in earlier for it in step.holes] == ["expired-range"]
     assert not any(step.holes for step in replay_steps(model, trace))
     shown = [line[2:] for line in audit.lines() if line.startswith("- ")]
-    said = trace.moves[-1].label.removeprefix("the audit: ").split(" / ")
+    said = script_text(trace.moves[-1].label).removeprefix("the audit: ").split(" / ")
     assert [each for each in shown if each in said] == said
 
 

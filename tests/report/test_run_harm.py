@@ -57,4 +57,4 @@ def test_a_record_that_two_ranges_deliver_is_named_with_both():
 
     assert "no_record_is_delivered_twice" in broken_invariants([read])
     said = describe_answer(read, "no_record_is_delivered_twice")
-    assert said == "a consumer gets a0 2 times, from r1 and r2"
+    assert said == "a consumer gets rec-a0 2 times, from t/r1 and t/r2"

@@ -32,9 +32,12 @@ from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
+from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.findings.holes import hole_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.counterexamples import save_exported
+from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.malachi_stories import story_of
 from malachi_model.checker.report.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -235,7 +238,8 @@ def scope_case_lines(case: ScopeCase) -> list[str]:
         change = edit_in(scope, edited_definitions())
     story = story_of(scope, run.model, trace, change, hole_of(case.world.finding or ""))
     if (trace.law.name, len(trace.moves)) in broken:
-        return story.lines()
+        known = defect_named(case.world.defect or "") or finding_named(case.world.finding or "")
+        return story.lines(expectation_of(known).harm_beyond(trace) if known else "")
     steps = story.step_lines()
     return [*wrapped(story.legend(steps)), *steps]
 

@@ -42,7 +42,7 @@ def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
     assert trace is not None
     assert (trace.law.name, len(trace.moves)) == (assumption.law, assumption.steps)
     steps = replay_steps(assumption.build(), trace)
-    assert trace.moves[-1].label in trace_report(scope_of(assumption), trace, "again", steps)
+    assert steps[-1].label in trace_report(scope_of(assumption), trace, "again", steps)
 
 
 @pytest.mark.slow

@@ -374,7 +374,8 @@ def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
     given = "cluster --seed 3 --frontends D02,reference --actions 12 --faults none"
 
     assert run(given.split()) == Exit.BROKEN
-    lost = 'the acknowledged record y0 is on no listed replica (in the step "things settle")'
+    lost = "the acknowledged record rec-y0 is lost: it is on no listed replica"
+    lost += ' (in the step "things settle")'
     assert f"  Harm, lost [ROL-32]: {lost}\n" in capsys.readouterr().out
 
 

@@ -66,8 +66,8 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
         "the property  S9: A frontend's offset counter changes only",
         "record_seal: Seal a segment at its fenced end",
         "changed code  checker/model/defects/rolling.py:",
-        "3. f1's fence closes s0 at 0\n     f1 to b3: fence r0.s0\n",
-        "\n     s0 at its primary  nothing  ->  no record from 0",
+        "3. f1's fence closes t/r0/s0 at 0\n     f1 to b3: fence t/r0/s0\n",
+        "\n     t/r0/s0 at its primary  nothing  ->  no record from 0",
         "This violates a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
         "See it again: malachi-model defects D09",
         "\nsequenceDiagram\n",
@@ -122,7 +122,7 @@ def test_the_diagram_alone_is_valid(capsys: pytest.CaptureFixture[str]) -> None:
     diagram = explained("D02", "mermaid", capsys)
 
     assert faults_of(diagram) == []
-    assert 'Note over p1,p2: 2. f1 takes 1 for the "end" of s0' in diagram
+    assert 'Note over p1,p2: 2. f1 takes 1 for the "end" of t/r0/s0' in diagram
 
 
 def test_the_page_holds_tables_and_the_diagram(capsys: pytest.CaptureFixture[str]) -> None:

@@ -129,16 +129,18 @@ def test_choices_stand_by_participant_with_faults_last():
     choices = after("roll", "f1 opens").choices
     groups = {each.label: each.group for each in choices}
 
-    assert groups["f1 sends the fence of s0"] == "Frontend f1"
-    assert groups["f1.1 reaches s0 and is stored at 0"] == "Brokers"
+    assert groups["f1 sends the fence of t/r0/s0"] == "Frontend f1"
+    assert groups["f1.1 reaches t/r0/s0 and is stored at 0"] == "Brokers"
     assert groups["f1.1 is lost on its way"] == choices[-1].group == "Faults"
 
 
 def test_the_picture_marks_what_the_last_step_changed_and_nothing_else():
-    lines = picture(after("roll", "f1 opens", "f1.1 reaches s0", "f1 sends", "f1's fence closes"))
+    lines = picture(
+        after("roll", "f1 opens", "f1.1 reaches t/r0/s0", "f1 sends", "f1's fence closes")
+    )
 
     assert [each.strip() for each in lines.splitlines() if "*" in each] == [
-        "<-- answer to fence from s0: ends at 1*",
+        "<-- answer to fence from t/r0/s0: ends at 1*",
         "primary: [0: f1.1.1] |fence 1|*",
     ]
 
@@ -252,9 +254,13 @@ def test_a_lesson_leads_to_its_question_and_its_defect_breaks_something(name):
     ("name", "at", "told"),
     [
         ("lesson-1", 6, "writes to: none*"),
-        ("lesson-2", 8, "counter: 1\n  owes: a fence of s0\n  awaits: the end of s0"),
-        ("lesson-3", 9, "view: r0 keys 0-1: [s0 open from 0] (differs from the control plane)"),
-        ("lesson-4", 4, "view: [s0 open from 0]\n  writes to: s0\n  counter: 1\n"),
+        ("lesson-2", 8, "counter: 1\n  owes: a fence of t/r0/s0\n  awaits: the end of t/r0/s0"),
+        (
+            "lesson-3",
+            9,
+            "view: t/r0 keys 0-1: [t/r0/s0 open from 0] (differs from the control plane)",
+        ),
+        ("lesson-4", 4, "view: [t/r0/s0 open from 0]\n  writes to: t/r0/s0\n  counter: 1\n"),
         ("lesson-4", 11, "writes to: none*"),
         ("lesson-4", 11, "owes: none*"),
         ("lesson-5", 13, "skip of offset 1"),

@@ -35,13 +35,13 @@ def test_the_headline_bug_tells_of_its_lost_record_before_the_property():
     panel = end_of("refused-command")
     first = panel.violations[0]
 
-    assert first.sentence.startswith("The acknowledged record b0 was lost.")
+    assert first.sentence.startswith("The acknowledged record rec-b0 was lost.")
     assert first.invariant == "No acknowledged record is lost"
     assert cited(first) == ["REP-1"]
-    assert "b2 not listed: [0: b0 ✗] (lost)\n" in drawn(panel)
-    assert "[0: a0 ✓]" in drawn(panel)
+    assert "b2 not listed: [0: rec-b0 ✗] (lost)\n" in drawn(panel)
+    assert "[0: rec-a0 ✓]" in drawn(panel)
     text = "\n".join(panel_lines(panel))
-    assert text.index("b0 was lost") < text.index(first.invariant) < text.index("REP-1")
+    assert text.index("rec-b0 was lost") < text.index(first.invariant) < text.index("REP-1")
 
 
 def test_a_record_has_its_tick_until_the_step_that_loses_it():
@@ -68,7 +68,7 @@ def test_lesson_four_cites_the_rule_whose_guard_is_off():
         ("late-removal", "p0", Mark.LOST),
         ("forgotten-fence", "f1.1.1", Mark.LOST),
         ("expired-range", "“0”", Mark.OFFSET_REUSED),
-        ("low-horizon", "a0", Mark.UNREAD),
+        ("low-horizon", "rec-a0", Mark.UNREAD),
         ("split-ids", "f2.1", Mark.MISPLACED),
         ("stale-end", "“1”", Mark.SKIPPED),
         ("uncommitted-read", "f1.1.1", Mark.TAKEN_BACK),

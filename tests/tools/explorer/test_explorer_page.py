@@ -50,7 +50,7 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
     page.goto(server.address)
     page.click("text=Why the sealed length")
     page.click("#choices >> text=f1 sends the fence")
-    assert "Step 4 f1 sends the fence of s0. All" in text(page, "#spoken")
+    assert "Step 4 f1 sends the fence of t/r0/s0. All" in text(page, "#spoken")
     assert page.evaluate("document.activeElement.id") == "next-title"
 
     for key in ["1", "ArrowLeft", *["ArrowRight"] * 5]:
