@@ -16,14 +16,18 @@ from tempfile import TemporaryDirectory
 from bench.blind_defects import cpu_seconds_of_children
 from testbed.checkouts import Checkout
 from testbed.outcomes import outcome_of
-from testbed.pinned_patches import DESIGN_CHANGES, PatchError, patched
+from testbed.pinned_patches import DESIGN_CHANGES, REFACTORINGS, PatchError, patched
 
 
 def main() -> None:
     """Print a row for each patch and first seed, and the number of each outcome."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "paths", nargs="*", type=Path, default=[DESIGN_CHANGES], metavar="PATCH_OR_FOLDER"
+        "paths",
+        nargs="*",
+        type=Path,
+        default=[DESIGN_CHANGES, REFACTORINGS],
+        metavar="PATCH_OR_FOLDER",
     )
     parser.add_argument("--first-seeds", nargs="+", type=int, default=[0], metavar="N")
     parser.add_argument("--protocol", help="check only this protocol")
@@ -50,7 +54,7 @@ def main() -> None:
             except PatchError as error:
                 outcome, evidence, code = "does not fit", str(error), "-"
             outcomes[outcome] += 1
-            row = f"{patch.stem:<32} seed {seed:<8} {outcome:<13} exit {code}"
+            row = f"{patch.stem:<32} seed {seed:<8} {outcome:<14} exit {code}"
             print(f"{row} {cpu_seconds_of_children() - begun:4.0f} CPU s  {evidence}", flush=True)
     print(", ".join(f"{count} {outcome}" for outcome, count in outcomes.most_common()))
 

@@ -11,6 +11,8 @@ that were last accepted, and has that code run? Each question has one answer, in
 - The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
   a released revision. `checkout_imports` imports a whole checkout instead, with its own checker.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.
+- The fuzzer: `function_comparison` calls both versions of a function, with arguments from
+  `real_calls` and `mutated_values`. `step_counts` limits each call.
 
 `rule_edits` puts these together for the check of an edit, and is the best place to begin. `edits`
 names the edited definitions in the report of a failure.

@@ -67,6 +67,10 @@ class RuleCopy:
             MEMBER: self._member,
         }
 
+    def define(self, name: str, value: object) -> None:
+        """Give all modules of the copy a further builtin, for code that is added to `trees`."""
+        self._builtins[name] = value
+
     def counterpart(self, function: Callable[..., Any]) -> Callable[..., Any]:
         """Return this version of a function of `reference`. Any other function stays as it is.
 

@@ -127,13 +127,14 @@ class RuleEdit:
     """The difference between two versions of the rules, with a probed copy of each."""
 
     def __init__(self, recorded: Mapping[str, bytes], current: Mapping[str, bytes]) -> None:
+        self.sources = recorded, current
         self._old, self._new = _Version(recorded), _Version(current)
         self.edits = list(self._edits())
         self._users: dict[str, set[str]] = {}
         """For each definition, those that may use it directly in either version, by full names."""
         for user, used in (*self._old.dependencies(), *self._new.dependencies()):
             self._users.setdefault(used, set()).add(user)
-        self._affected = self._with_users({_full_name(each) for each in self.edits})
+        self.affected = self._with_users({_full_name(each) for each in self.edits})
         """The edited definitions, and all that may use them, directly or not."""
         self.taken: set[str] = set()
         """Both copies add the name of each probe that they pass."""
@@ -146,7 +147,44 @@ class RuleEdit:
 
     def affects(self, function: Callable[..., object]) -> bool:
         """Whether a function of the reference is edited, or may use something that is."""
-        return f"{function.__module__}.{function.__qualname__}" in self._affected
+        return f"{function.__module__}.{function.__qualname__}" in self.affected
+
+    def edited_functions(self) -> dict[str, Edit]:
+        """Return the functions that were changed, added or removed, by their full names."""
+        return {
+            name: edit
+            for edit in self.edits
+            for version in (self._old, self._new)
+            if (found := version.definitions.get(name := _full_name(edit)))
+            and isinstance(found.node, ast.FunctionDef)
+        }
+
+    def words(self) -> set[str]:
+        """Return the names of variables, fields and so on in both versions of the edited code."""
+        return {
+            word
+            for edit in self.edits
+            for version in (self._old, self._new)
+            if (found := version.definitions.get(_full_name(edit)))
+            for word in re.findall(r"\w+", ast.unparse(found.node))
+        }
+
+    def users_of(self, name: str) -> set[str]:
+        """Return the full names of the definitions that may directly use the one of this name."""
+        return self._users.get(name, set())
+
+    def has_edited_caller(self, name: str) -> bool:
+        """Whether another edited function may call the one of this full name, directly or not."""
+        return not (self._with_users({name}) - {name}).isdisjoint(self.edited_functions())
+
+    def place_of(self, name: str) -> Edit:
+        """Return the file and the line of one of today's definitions, given its full name."""
+        return next(
+            Edit(short, f"reference/{file}", definition.node.lineno)
+            for file, own in self._new.by_file.items()
+            for short, definition in own.items()
+            if f"{module_of(file)}.{short}" == name
+        )
 
     @cached_property
     def is_all_probed(self) -> bool:
@@ -183,7 +221,7 @@ class RuleEdit:
 
     def _computed_constants(self) -> Iterator[Declaration]:
         """Yield each constant such as `LIMIT = limit()` that an edited function has changed."""
-        unedited = self._affected - {_full_name(each) for each in self.edits}
+        unedited = self.affected - {_full_name(each) for each in self.edits}
         for file, own in self._new.by_file.items():
             for name, definition in own.items():
                 is_constant = isinstance(definition.node, ast.Assign | ast.AnnAssign)
@@ -266,14 +304,14 @@ class RuleEdit:
         for file, tree in trees.items():
             for name, definition in definitions_by_name(tree).items():
                 full, node = f"{module_of(file)}.{name}", definition.node
-                if full not in self._affected or not isinstance(node, ast.FunctionDef):
+                if full not in self.affected or not isinstance(node, ast.FunctionDef):
                     continue
                 # Remove any cache, because a call that it answers would pass no probe.
                 node.decorator_list = [it for it in node.decorator_list if not _is_cache(it)]
                 if full in edited and not is_shared(name, definition):
                     self._add_probes(node, edited[full], version, other)
         # The copy has to run its own version of each method that the edit may affect.
-        methods = {short for full, short in version.methods.items() if full in self._affected}
+        methods = {short for full, short in version.methods.items() if full in self.affected}
         return RuleCopy(trees, methods, self.taken)
 
     def _add_probes(

@@ -1,4 +1,4 @@
-"""What `check` says after an edit of the target: broken, changed, not exercised, or the same."""
+"""What `check` says after an edit of the target: each outcome, in each format."""
 
 import json
 import os
@@ -9,7 +9,12 @@ from zipfile import ZipFile
 import pytest
 from junitparser import JUnitXml
 
-from malachi_model.checker.commands.core import check_run, check_selection, protocols
+from malachi_model.checker.commands.core import (
+    check_functions,
+    check_run,
+    check_selection,
+    protocols,
+)
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
@@ -25,7 +30,7 @@ from malachi_model.checker.versions.rule_edits import rule_edit
 from malachi_model.reference.target.messages import Fence
 from testbed.checkouts import Checkout
 from testbed.outcomes import outcome_of
-from testbed.pinned_patches import DESIGN_CHANGES, patched
+from testbed.pinned_patches import DESIGN_CHANGES, REFACTORINGS, patched
 from tests.support.schemas import validator
 from tests.support.verdict_blocks import verdict_block
 
@@ -35,6 +40,7 @@ SCOPE = "target-blank"
 FENCES = "    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)\n"
 FEWER_FENCES = FENCES.replace("replicas", "replicas[1:]")
 SAME_FENCES = FENCES.replace("disk", "replica")
+AT_MOST_NINE = FENCES.replace("replicas", "replicas[:9]")
 RARE_GUARD = f"    if segment.moves > 1000:\n        return ()\n{FENCES}"
 SMALL_CHECK = f"""
 import sys
@@ -132,6 +138,51 @@ def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monk
 
     assert edit["protocols"][0]["proof"]["verdict"] == "refuted"
     assert (code, edit["outcome"], edit["protocols"][0]["mattered"]) == (Exit.OK, "same", 0)
+    assert edit["functions"]["compared"][0]["inputs"] > 100
+
+
+def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
+    record_fences, capsys, monkeypatch, tmp_path
+):
+    record_fences(AT_MOST_NINE)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("PYTHONHASHSEED", "1")
+    junit, page = tmp_path / "junit.xml", tmp_path / "page.md"
+
+    assert run([*CHECK, "--junit", str(junit), "--markdown", str(page)]) == Exit.UNDETERMINED
+
+    said = capsys.readouterr().out
+    assert verdict_block(said).startswith("UNDECIDED (not equivalent): ")
+    assert "::warning file=reference/target/closing.py" in said
+    assert JUnitXml.fromfile(str(junit)).failures == 0
+    monkeypatch.setenv("PYTHONHASHSEED", "2")
+
+    code, edit = reported(capsys, "--record", command=[*CHECK[:5], "2", "--no-proof"])
+
+    assert (code, edit["outcome"], recorded_rules.edited_files()) == (Exit.OK, "not equivalent", [])
+    segment = edit["functions"]["compared"][0]["difference"]["arguments"]["segment"]
+    for report in (said, junit.read_text("utf-8"), page.read_text("utf-8")):
+        assert f"segment = {segment}" in report
+        assert "malachi-model check --record" in report
+
+
+def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
+    record_fences(SAME_FENCES)
+    monkeypatch.setattr(check_functions, "__name__", "no_such_module")
+
+    assert run([*CHECK, "--record"]) == Exit.UNFINISHED
+    assert "the checker could not compare the edited functions" in capsys.readouterr().err
+    assert recorded_rules.edited_files() == ["target/closing.py"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("patch", sorted(REFACTORINGS.glob("*.patch")), ids=lambda it: it.stem)
+def test_a_stored_refactoring_passes_unless_it_relies_on_an_invariant(copy, patch):
+    with patched(copy, patch):
+        done = copy.run("check", "-x", "--no-proof", "--format", "json")
+
+    allowed = {"same"} if patch.stem.startswith("equivalent") else {"same", "not equivalent"}
+    assert outcome_of(done)[0] in allowed
 
 
 def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(

@@ -9,6 +9,7 @@ from junitparser import Skipped, TestCase
 
 from malachi_model.checker.commands.core import check_report
 from malachi_model.checker.commands.core.check_edit import EditCheck, probe_text
+from malachi_model.checker.commands.core.check_functions import difference_lines
 from malachi_model.checker.commands.core.check_report import Searched, change_messages
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.check_summary import not_searched_lines, undecided_lines
@@ -162,6 +163,8 @@ def _edit_test(check: EditCheck) -> TestCase:
     case, text = junit_case("the rules behave as recorded", "edit"), "\n".join(check.lines())
     if check.outcome in {"not exercised", "unfinished"}:
         case.result = [Skipped(check.sentence)]
+    elif check.outcome == "not equivalent" and not check.is_recorded:
+        case.result = [Skipped(f"{check.sentence} {check.next_step}")]
     elif check.outcome != "same" and not check.is_recorded:
         case.result = [junit_failure(check.sentence, check.outcome, text)]
     case.system_out = text
@@ -299,6 +302,11 @@ def _edit_warnings(check: EditCheck) -> Iterator[tuple[str, dict[str, Any]]]:
     if check.outcome == "same":
         edit = check.edit.edits[0]
         yield check.sentence, {"file": edit.path, "line": edit.line, "title": "No difference"}
+    elif check.outcome == "not equivalent":
+        for result in check.differing_functions():
+            text = "\n".join([*difference_lines(result), check.next_step])
+            place = {"file": result.function.path, "line": result.function.line}
+            yield text, {**place, "title": "Not equivalent"}
     elif check.outcome in {"changed", "not exercised"}:
         for probe in check.unexercised():
             yield (

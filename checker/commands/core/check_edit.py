@@ -5,29 +5,33 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from malachi_model.checker.commands.core import check_functions
 from malachi_model.checker.commands.core.check_campaigns import Campaign
 from malachi_model.checker.commands.core.check_report import names_line
 from malachi_model.checker.commands.core.protocols import Protocol
 from malachi_model.checker.commands.core.random_runs import NearFailure, ShrunkRun
 from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.model.sampling.near_edit import Difference, NearEdit
+from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.versions.function_comparison import Compared, Comparison
 from malachi_model.checker.versions.probes import Probe, unexercised
 from malachi_model.checker.versions.rule_edits import RuleEdit
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.proofs.after_edit import ProofNews
 
-Outcome = Literal["broken", "changed", "not exercised", "same", "unfinished"]
+Outcome = Literal["broken", "changed", "not exercised", "not equivalent", "same", "unfinished"]
 SENTENCES: dict[Outcome, str] = {
     "broken": "With the edit, a run breaks an invariant.",
     "changed": "The edit changes behaviour, and no harm was found.",
     "not exercised": "No result differed, but part of the edit never ran.",
+    "not equivalent": "No run differed, but a function has another result on some arguments.",
     "same": "All edited code ran, and no result ever differed from that of the recorded rules.",
     "unfinished": "The check of the edit did not finish.",
 }
@@ -91,6 +95,9 @@ class EditCheck:
             if campaign.protocol.is_concerned(edit)
         ]
         self._taken_by_imports = set(edit.taken)
+        self._seed = min((campaign.seeds.start for campaign in campaigns), default=0)
+        self.comparison: Comparison | None = None
+        """The comparison of the edited functions, which is done if no run shows a difference."""
         self.outcome: Outcome = "unfinished"
         self.is_recorded = False
         """Whether this check has accepted the edit."""
@@ -131,8 +138,34 @@ class EditCheck:
             self.outcome = "unfinished"
         elif are_numbers_changed or self.differences():
             self.outcome = "changed"
+        elif self.unexercised():
+            self.outcome = "not exercised"
         else:
-            self.outcome = "not exercised" if self.unexercised() else "same"
+            self.comparison = self._compare_functions()
+            if self.comparison is not None:
+                self.outcome = "not equivalent" if self.differing_functions() else "same"
+
+    def _compare_functions(self) -> Comparison | None:
+        """Compare the edited functions on mutated arguments. Return None if that is cut short."""
+        functions = list(self.edit.edited_functions().values())
+        reaching = [runs for runs in self.runs if runs.near.tally.taken]
+        if not (functions and reaching):
+            return Comparison(untested=functions)
+        share = check_functions.REPLAYED_RUNS // len(reaching)
+        trials = {runs.protocol: runs.near.trials_in_the_edit(share) for runs in reaching}
+        work = check_functions.WORK_PER_RUN * max(runs.budget for runs in reaching)
+        task = check_functions.Task(self.edit.sources, trials, work, self._seed)
+        METER.show("comparing the edited functions with the recorded ones")
+        try:
+            return task.compare_in_new_process()
+        except (InternalError, OSError) as error:
+            complain(f"the checker could not compare the edited functions: {error}")
+            return None
+
+    def differing_functions(self) -> list[Compared]:
+        """Return the functions that differ from their recorded versions on some arguments."""
+        compared = self.comparison.compared if self.comparison else ()
+        return [result for result in compared if result.difference]
 
     def prove(self, workers: int) -> None:
         """If no harm was found, try the proofs. That changes neither outcome nor exit code."""
@@ -159,13 +192,27 @@ class EditCheck:
             if self.false_guarantee:
                 effect = "a message breaks its guarantee"
             yield Failed("the edit", f"no new violation was found, but {effect}", "changed")
-        elif self.runs:
+        elif self.runs and (self.is_recorded or self.outcome != "not equivalent"):
             played = sum(runs.near.tally.runs for runs in self.runs)
             yield Passed("the edit", played, "edit-guided run")
         if self.outcome == "changed" and self.unexercised():
             yield Untested("part of the edit", "no run reached it", is_optional=True)
+        yield from self._comparison_items()
         for runs in self.runs:
             yield from runs.proof_items()
+
+    def _comparison_items(self) -> Iterator[Item]:
+        if self.comparison is None:
+            return
+        if names := [result.function.name for result in self.differing_functions()]:
+            name = "whether the differing input can occur" if self.is_recorded else "the edit"
+            reason = f"it changes the result of {listed(names)} on some input, but no step of a run"
+            yield Untested(name, reason, kind="not equivalent", is_optional=self.is_recorded)
+        elif inputs := sum(result.inputs for result in self.comparison.compared):
+            yield Passed("the edited functions", inputs, "compared input")
+        for function in self.comparison.untested:
+            reason = "no call of it or of a caller could be repeated on both versions"
+            yield Untested(f"{function.name} on mutated arguments", reason, is_optional=True)
 
     @property
     def is_proof_refuted(self) -> bool:
@@ -177,7 +224,11 @@ class EditCheck:
         """How the user can get the edit accepted; an empty string if it is."""
         if self.outcome == "not exercised":
             return "Add --deep, or accept the edit untried: malachi-model check --record-rules"
-        return "" if self.is_recorded else "To accept the edit: malachi-model check --record"
+        if self.is_recorded:
+            return ""
+        if self.outcome == "not equivalent":
+            return "If no such input can occur, accept the edit: malachi-model check --record"
+        return "To accept the edit: malachi-model check --record"
 
     @property
     def sentence(self) -> str:
@@ -211,6 +262,8 @@ class EditCheck:
             yield f"  {step}"
             yield from (f"    before: {line}" for line in before)
             yield from (f"    after:  {line}" for line in after)
+        if self.comparison is not None:
+            yield from check_functions.comparison_lines(self.comparison)
         if missed := self.unexercised():
             yield "No random run exercised this:"
             yield from (f"  {probe_text(each)}" for each in missed[:MOST])
@@ -238,7 +291,10 @@ class EditCheck:
         if self.outcome == "changed" and (clauses := self.edit.clauses()):
             yield names_line("Rules to update in spec/: ", clauses)
         if self.outcome == "same":
-            yield "That is right for a refactoring. If you meant more, the runs have not tried it."
+            yield "Other inputs may still differ. If you meant a change, nothing here has tried it."
+        if self.outcome == "not equivalent":
+            yield "That is one example, without the members and fields that do not matter. If such"
+            yield "an input can occur, the edit changes behaviour in a way that no run has checked."
         if self.is_recorded:
             yield "The edited rules are now the recorded ones."
 
@@ -255,6 +311,7 @@ class EditCheck:
                 {"name": edit.name, "before": before, "after": after}
                 for edit, before, after in self.edit.declarations()
             ],
+            "functions": self.comparison and check_functions.comparison_json(self.comparison),
             "not_exercised": [] if is_cut_short else [*map(_probe_json, self.unexercised())],
         }
 

@@ -27,6 +27,7 @@ UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation fou
 EDIT_RESULTS = {
     "changed": "edited, no new violation found",
     "not exercised": UNDECIDED,
+    "not equivalent": UNDECIDED,
     "unfinished": UNFINISHED,
     "broken": UNFINISHED,  # by another protocol, which has ended the check
 }

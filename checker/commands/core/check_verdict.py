@@ -122,7 +122,8 @@ def _remedy(run: CheckState, items: Sequence[Item]) -> str:
         return run.recording_advice
     if is_only_changed(items) and (advice := _how_to_record(run)):
         return advice
-    if run.edit_check is not None and run.edit_outcome in {"changed", "not exercised"}:
+    is_up_to_the_user = run.edit_outcome in {"changed", "not exercised", "not equivalent"}
+    if run.edit_check is not None and is_up_to_the_user:
         return run.edit_check.next_step
     if not (run.scopes or run.shard):
         return "`malachi-model scopes` lists the scopes."

@@ -115,6 +115,12 @@ class ClusterWatcher:
         # list of what each bug can violate is incomplete, and that must not fail a refactoring.
         return bool(player.broken) and self._known_holes.isdisjoint(player.history.holes)
 
+    def repeat(self, trial: Trial) -> None:
+        """Run the steps of a trial on the edit's copy of the current rules, and report nothing."""
+        player = self._play(trial)
+        for step in player.begun or ():
+            self._current.result_of(player.setup, step)
+
     def shrink_trial(self, trial: Trial) -> Script:
         """Return a short script that breaks one of the invariants that a trial breaks."""
         return self._sampler.shrink_player(_last_seed(trial), self._play(trial))

@@ -57,6 +57,8 @@ AFTER_A_TURN = 200
 """About how many steps a run takes after its last turn. Those before it are played again."""
 KEPT = 4
 """How many places are kept of one kind in one context. Several bring several clusters."""
+REMEMBERED = 30
+"""How many of the trials that pass a probe are kept for `trials_in_the_edit`."""
 
 
 class Turn(NamedTuple):
@@ -141,6 +143,9 @@ class Watcher(Protocol):
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
+
+    def repeat(self, trial: Trial) -> None:
+        """Run the steps of a trial on the edit's copy of the current rules, and report nothing."""
 
     def shrink_trial(self, trial: Trial) -> object:
         """Return a short form of a failing run, as the protocol's sampler does for a seed."""
@@ -228,6 +233,18 @@ class NearEdit:
         self._suspect = _Places(self._dice)
         """The places at which it has sent a message that violates its guarantee."""
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
+        self._passes: Counter[str] = Counter()
+        self._reaching: list[tuple[int, Trial]] = []
+        """Trials that ran edited code, each with how many had passed its rarest probe before."""
+
+    def trials_in_the_edit(self, budget: int) -> list[Trial]:
+        """Return played trials that cost about `budget`, and pass each probe that any has."""
+        chosen = []
+        for rank, trial in sorted(self._reaching, key=lambda pair: pair[0]):
+            if budget > 0 or rank == 0:
+                chosen.append(trial)
+                budget -= trial.cost
+        return chosen
 
     def play_round(self, most: int, workers: int) -> None:
         """Play one round of trials, whose costs add up to at most `most`.
@@ -287,6 +304,9 @@ class NearEdit:
         tally.spent += trial.cost
         tally.mattered += 0 if seen.difference is None else seen.mattered
         tally.taken |= seen.taken
+        if seen.taken and (rank := min(self._passes[probe] for probe in seen.taken)) < REMEMBERED:
+            self._reaching.append((rank, trial))
+        self._passes.update(seen.taken)
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
         if seen.is_broken:

@@ -106,6 +106,10 @@ class TargetWatcher:
         is_own = any(change.path.startswith("reference/target/") for change in edit.edits)
         return is_own or bool(affected_roles(edit))
 
+    def repeat(self, trial: Trial) -> None:
+        """Run the steps of a trial on the edit's copy of the current rules, and report nothing."""
+        self._difference_in_first_states(self._play(trial)[-1].player.network.layout.settings)
+
     def shrink_trial(self, trial: Trial) -> Run:
         """Return a short run that violates one of the invariants that a trial violates."""
         failed = self._play(trial)[-1]
