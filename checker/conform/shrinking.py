@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 from malachi_model.checker.conform.steps import BrokerCall, Step
 from malachi_model.checker.model.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.calls.wire_codecs import Memoized
-from malachi_model.checker.support.shrinking import Shrinker
+from malachi_model.checker.support.shrinking import Shrinker, best_effort
 from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")
@@ -59,15 +59,16 @@ class StepShrinker(Generic[Item]):
 
     def _simplify_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
         """Simplify each step as far as possible while the run still fails."""
-        for at in range(len(steps)):
-            trying = True
-            while trying:
-                trying = False
-                for simpler in self._forms(steps[at]):
-                    changed = (*steps[:at], simpler, *steps[at + 1 :])
-                    if self.still_fails(changed):
-                        steps, trying = changed, True
-                        break
+        with best_effort():
+            for at in range(len(steps)):
+                trying = True
+                while trying:
+                    trying = False
+                    for simpler in self._forms(steps[at]):
+                        changed = (*steps[:at], simpler, *steps[at + 1 :])
+                        if self.still_fails(changed):
+                            steps, trying = changed, True
+                            break
         return steps
 
 

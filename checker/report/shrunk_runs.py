@@ -49,10 +49,15 @@ def _shrunk_script(scope: Scope, run: Script, law: str) -> Script | None:
     kind = TracedPlayer if law in invariants_of_rules() else Player
     new_player = partial(kind, rules=rules, without=scope.without)
 
-    def fails(player: Player) -> bool:
-        return law in player.broken and law in protocol.new_violations(player)
-
     failed = _played(run, new_player)
+    # For a larger scope, the report looks for the harm in all of that scope.
+    keeps_harm = scope.is_one_run and protocol.harms_a_client(failed)
+
+    def fails(player: Player) -> bool:
+        if not (law in player.broken and law in protocol.new_violations(player)):
+            return False
+        return not keeps_harm or protocol.harms_a_client(player)
+
     if not fails(failed):
         return None
     # A few steps say more than the final audit, unless they need all of its recovery.

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from malachi_model.checker.model.network import wording
+from malachi_model.checker.model.network.invariants.ranking import worst_first
 from malachi_model.checker.model.network.invariants.statements import statement_of
 from malachi_model.checker.model.network.random.random_runs import Run
 
@@ -14,7 +15,7 @@ def script_lines(run: Run) -> list[str]:
 
 def counterexample_json(run: Run) -> dict[str, object]:
     """Return a run that breaks an invariant as a `counterexample` of the JSON reports."""
-    breach = run.player.breaches[0]
+    breach = worst_first(run.player.breaches)[0]
     steps = [
         {"step": type(line).__name__, "label": label, "changes": []}
         for line, label in zip(run.script, script_lines(run), strict=True)

@@ -10,6 +10,7 @@ from dataclasses import MISSING, fields
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.invariants.harms import subject_of
+from malachi_model.checker.model.network.invariants.ranking import worst_first
 from malachi_model.checker.model.network.invariants.truth import (
     Call,
     disk_name,
@@ -75,7 +76,7 @@ SETTING_MEANINGS = {
 
 def counterexample_lines(run: Run) -> Iterator[str]:
     """Yield the story of a run, and then each invariant that it violates."""
-    breaches = run.player.breaches
+    breaches = worst_first(run.player.breaches)
     yield from story_lines(run, breaches[0].harm, cause_of(run))
     yield from wording.harm_lines((), breaches)
 

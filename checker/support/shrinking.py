@@ -1,14 +1,44 @@
 """The shrinker of all failing runs. It removes steps, and knows nothing of what a step is.
 
 Each kind of run brings a function that plays a candidate. Some also simplify their own values,
-such as the size of a cluster, between the passes.
+such as the size of a cluster, between the passes. A violation matters more than a short report of
+it, so all of that runs within `best_effort`.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from malachi_model.checker.support.errors import EndlessRuleError, InternalError, ModelError
+
+_CACHE_IGNORES = ("best_effort",)  # it only words errors
+
 Step = TypeVar("Step")
+
+
+@contextmanager
+def best_effort() -> Iterator[None]:
+    """End a block that shrinks a run if its code fails, so that the best run so far is reported.
+
+    That includes an error of a rule, since the shrinker has made up the run that causes it. An
+    interrupt, a time limit or the end of a user's program is left to the caller.
+    """
+    try:
+        yield
+    except (OSError, MemoryError):
+        raise
+    except (Exception, EndlessRuleError) as error:
+        is_of_the_model = isinstance(error, ModelError | InternalError | EndlessRuleError)
+        if not is_of_the_model and type(error).__module__ != "builtins":
+            raise
+        from malachi_model.checker.support.output import complain  # noqa: PLC0415 - rarely needed
+
+        complain(
+            "the checker could not finish shrinking a failing run, so the report may show needless"
+            " steps. The failure itself is real.",
+            [f"While it tried a simpler run: {error!r}"],
+        )
 
 
 @dataclass
@@ -20,6 +50,7 @@ class Shrinker(Generic[Step]):
     attempt: Callable[[tuple[Step, ...]], Sequence[Step] | None]
     """Plays a candidate. It returns the steps that took place if the run fails, or else None."""
     has_budget: Callable[[], bool] = lambda: True
+    _has_failed: bool = field(default=False, init=False)
 
     def shrink(self) -> Sequence[Step]:
         """Remove ever shorter stretches, until no single step can go or the budget is used up."""
@@ -36,6 +67,14 @@ class Shrinker(Generic[Step]):
 
     def remove_stretches(self, size: int) -> Sequence[Step]:
         """Try once to remove each stretch of `size` steps, from the last to the first."""
+        if not self._has_failed:
+            self._has_failed = True  # unless the pass gets to its end
+            with best_effort():
+                self._remove_each(size)
+                self._has_failed = False
+        return self.steps
+
+    def _remove_each(self, size: int) -> None:
         end = len(self.steps)
         while end > 0 and self.has_budget():
             start = max(0, end - size)
@@ -43,4 +82,3 @@ class Shrinker(Generic[Step]):
             if kept is not None:
                 self.steps = kept
             end = min(start, len(self.steps))
-        return self.steps

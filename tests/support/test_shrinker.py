@@ -4,6 +4,8 @@ from random import Random
 
 import pytest
 
+from malachi_model.checker.support.errors import EndlessRuleError, RuleError
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.shrinking import Shrinker
 
 
@@ -37,3 +39,23 @@ def test_nothing_is_tried_once_the_budget_is_used_up():
 
     assert Shrinker(range(40), tried.append, lambda: len(tried) < 3).shrink() == range(40)
     assert len(tried) == 3
+
+
+@pytest.mark.parametrize("error", [ValueError, RuleError, EndlessRuleError])
+def test_an_error_leaves_the_shortest_run_so_far_and_is_reported_once(error, capsys):
+    def fails(steps):
+        if len(steps) < 4:
+            raise error("in a candidate")
+        return True
+
+    assert shrunk(range(8), fails) == [0, 1, 2, 3]
+    assert capsys.readouterr().err.count("could not finish shrinking") == 1
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, BrokenPipeError, CommandError])
+def test_what_ends_a_command_also_ends_its_shrinking(error):
+    def fails(_steps):
+        raise error("stop")
+
+    with pytest.raises(error):
+        shrunk(range(8), fails)

@@ -341,6 +341,10 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
 
     Invariants of harm come first: they show the damage that the others only make possible.
     """
+    if broken.scope.is_target:
+        from malachi_model.checker.model.network.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
+
+        return True, rank_of(broken.law.name), len(broken.trace.moves)
     module = getattr(laws_read().get(broken.law.name), "__module__", "")
     return (
         not module.endswith(".laws.harm"),

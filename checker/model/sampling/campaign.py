@@ -21,10 +21,12 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.network.random.random_runs import Run, play_seed, shrink
 from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.costs import Costs, costs_of
 from malachi_model.checker.model.network.simulator.nodes import Roles
+from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer
 from malachi_model.checker.model.sampling.experiments import Excused, excused_in, wrongly_excused
@@ -35,7 +37,9 @@ from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, scrip
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.shrinking import best_effort
 
 # They change no tally, or cut a sample short, which is then not cached.
 _CACHE_IGNORES = ("REQUEST", "call_model_function", "collector_paused", "time", "wrongly_excused")
@@ -168,14 +172,32 @@ class ClusterSampler:
     def shrink_player(self, seed: int, failed: Player) -> Script:
         """Return a short script that breaks one of the invariants that a finished run breaks."""
         broken = self.new_violations(failed)
-        new_player = partial(self.new_player, seed)
+        wanted = broken.intersection(INVARIANTS) or broken  # what a client sees comes first
+        is_harmful = self.harms_a_client(failed)
 
         def still_fails(variant: Player) -> bool:
-            return bool(self.new_violations(variant) & broken)
+            if wanted.isdisjoint(self.new_violations(variant)):
+                return False
+            return not is_harmful or self.harms_a_client(variant)
 
-        shrinker = ScriptShrinker(failed, new_player, still_fails)
-        call_model_function(f"shrinking the run of seed {seed}", shrinker.shrink)
-        return script_of(shrinker.smallest)
+        shrinker = ScriptShrinker(failed, partial(self.new_player, seed), still_fails)
+        with best_effort():
+            # The report plays the script again, without what the shrinker knew of the longer run.
+            shrunk = script_of(shrinker.shrink())
+            if self.new_violations(self.new_player(seed, shrunk).play_script()):
+                return shrunk
+        return script_of(failed)
+
+    def harms_a_client(self, failed: Player) -> bool:
+        """Return whether a client sees harm in a failed run, or would if the run went on."""
+        if not self._unexplained(failed).isdisjoint(INVARIANTS):
+            return True
+        going_on = Player(script_of(failed), self.rules, without={*OF_REPAIRS})
+        try:
+            call_model_function("going on with a failed run", going_on.play_script)
+        except ModelError:
+            return False
+        return not self.new_violations(going_on).isdisjoint(INVARIANTS)
 
 
 @dataclass(frozen=True, slots=True)

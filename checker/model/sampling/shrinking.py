@@ -20,7 +20,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.arguments import is_offered
 from malachi_model.checker.model.sampling.footprints import named_steps
 from malachi_model.checker.model.sampling.player import Played, Player
-from malachi_model.checker.support.shrinking import Shrinker
+from malachi_model.checker.support.shrinking import Shrinker, best_effort
 
 Steps = Sequence[Played]
 MOST_TRIALS = 1_500
@@ -45,14 +45,15 @@ class ScriptShrinker:
     def shrink(self) -> Player:
         """Remove acts, faults and settings while the run still fails; return the smallest run."""
         previous_size = None
-        while previous_size != _run_size(self.smallest):
-            previous_size = _run_size(self.smallest)
-            Shrinker(self._act_numbers(), self._try_acts).remove_stretches(1)
-            self._simplify_cluster()
-            for act in self._act_numbers():
-                # `any` stops at the first variant that is kept, whose own variants come next.
-                while any(map(self._try_run, _act_variants(self.smallest.played, act))):
-                    pass
+        with best_effort():
+            while previous_size != _run_size(self.smallest):
+                previous_size = _run_size(self.smallest)
+                Shrinker(self._act_numbers(), self._try_acts).remove_stretches(1)
+                self._simplify_cluster()
+                for act in self._act_numbers():
+                    # `any` stops at the first variant that is kept, whose own variants come next.
+                    while any(map(self._try_run, _act_variants(self.smallest.played, act))):
+                        pass
         return self.smallest
 
     def _act_numbers(self) -> list[int]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from malachi_model.checker.observe.simulation.schedule import Action, Schedule
-from malachi_model.checker.support.shrinking import Shrinker
+from malachi_model.checker.support.shrinking import Shrinker, best_effort
 from malachi_model.spec.values import replace
 
 TRIALS = 400
@@ -25,16 +25,17 @@ class ScheduleShrinker:
     def shrink(self) -> None:
         """Simplify settings and remove actions and faults; leave the result in `smallest`."""
         size = len(self.smallest.actions)
-        while True:
-            before = self.smallest
-            while any(map(self._keep_if_failing, simpler_settings(self.smallest))):
-                pass
-            size = max(1, min(size // 2, len(self.smallest.actions) // 2))
-            Shrinker(self.smallest.actions, self._try_actions).remove_stretches(size)
-            if size == 1 and len(self.smallest.actions) == len(before.actions):
-                self._remove_faults()
-                if self.smallest is before:
-                    return
+        with best_effort():
+            while True:
+                before = self.smallest
+                while any(map(self._keep_if_failing, simpler_settings(self.smallest))):
+                    pass
+                size = max(1, min(size // 2, len(self.smallest.actions) // 2))
+                Shrinker(self.smallest.actions, self._try_actions).remove_stretches(size)
+                if size == 1 and len(self.smallest.actions) == len(before.actions):
+                    self._remove_faults()
+                    if self.smallest is before:
+                        return
 
     def _keep_if_failing(self, schedule: Schedule) -> bool:
         """Try a new schedule if trials are left; if it still fails, keep it and return True."""

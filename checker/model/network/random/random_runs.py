@@ -12,8 +12,10 @@ delivery takes that one, and if the message is no longer sent, the delivery is l
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
+from malachi_model.checker.model.network.invariants.ranking import Rank, rank_of
 from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.role_errors import playing
@@ -32,8 +34,9 @@ from malachi_model.checker.model.network.random.mixes import (
 from malachi_model.checker.model.network.simulator.actions import Action, Deliver, Drop, MessageId
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.network.simulator.revisions import LATEST
-from malachi_model.checker.support.shrinking import Shrinker
-from malachi_model.reference.target.messages import Message
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.reference.target.messages import Message, Response
 from malachi_model.spec.values import replace
 
 _CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
@@ -64,6 +67,25 @@ class Run:
     def broken(self) -> frozenset[str]:
         """The names of the invariants that its last step breaks."""
         return frozenset(breach.invariant for breach in self.player.breaches)
+
+    @property
+    def worst(self) -> frozenset[str]:
+        """Those of the broken invariants that do the most harm."""
+        rank = min(map(rank_of, self.broken), default=None)
+        return frozenset(name for name in self.broken if rank_of(name) == rank)
+
+    @property
+    def ends_with_a_reply(self) -> bool:
+        """Whether its last step answers a client, who so gets to see any violation in it."""
+        sent = self.player.played[-1].sent if self.player.played else ()
+        return any(isinstance(envelope.message, Response) for envelope in sent)
+
+    def fails_like(self, original: "Run", wanted: frozenset[str]) -> bool:
+        """Whether it violates a wanted invariant, in sight of a client if the original run did."""
+        # Liveness is violated by a deadline, whatever the last step was.
+        is_safety = any(rank_of(name) <= Rank.UNSAFE_STATE for name in wanted)
+        is_hidden = is_safety and original.ends_with_a_reply and not self.ends_with_a_reply
+        return bool(self.broken & wanted) and not is_hidden
 
     def lines(self) -> list[Line]:
         """Return the script, with the message that each line delivered or lost."""
@@ -151,12 +173,34 @@ def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
     return Run(player, tuple(taken), was_due)
 
 
+def with_worst_harm(failed: Run) -> Run:
+    """Return a run in which clients are harmed, if `failed` shows only unfinished work.
+
+    For example, if a topic has vanished, the first deadline to pass may be that of healing one of
+    its copies. So the last phase is played again for each topic, with clients that use it at once.
+    """
+    plan = failed.script[-1] if failed.script else None
+    if not isinstance(plan, Serve) or set(map(rank_of, failed.worst)) != {Rank.UNFINISHED_WORK}:
+        return failed
+    for name in sorted(failed.player.truth.listings):
+        busy = Serve(plan.seed, (name,), demands_causes=False)
+        with suppress(ModelError):
+            run, _ = _play_loosely(failed.player, [*failed.lines()[:-1], (busy, None)])
+            if any(rank_of(invariant) < Rank.UNFINISHED_WORK for invariant in run.broken):
+                return run
+    return failed
+
+
 def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
-    """Return a shorter run that violates one of the same invariants, or one of those in `keeping`.
+    """Return a shorter run that does the worst harm of `failed`, or violates one of `keeping`.
 
     It removes ever smaller stretches of the script. For a violation of liveness, a phase without
     faults stays one line, since the phase would fail for any missing delivery alone.
     """
+    if keeping is None:
+        with best_effort():
+            failed = with_worst_harm(failed)
+    wanted = keeping or failed.worst
     liveness = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
     lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
     if failed.broken & liveness:
@@ -167,7 +211,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
         nonlocal best, budget
         run, kept = _play_loosely(failed.player, fewer)
         budget -= len(run.player.played) + 1
-        if not run.broken & (keeping or failed.broken):
+        if not run.fails_like(failed, wanted):
             return None
         best = run
         return kept

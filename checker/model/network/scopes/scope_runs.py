@@ -20,6 +20,7 @@ from typing import Any
 
 from malachi_model.checker.model.network import wording
 from malachi_model.checker.model.network.invariants.harms import Harm, subject_of
+from malachi_model.checker.model.network.invariants.ranking import worst_first
 from malachi_model.checker.model.network.invariants.statements import invariant_named
 from malachi_model.checker.model.network.invariants.truth import segment_name
 from malachi_model.checker.model.network.playing.player import BreachError, Player
@@ -61,7 +62,7 @@ class FailedRunRule:
 def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
     """Return a failed run as a model, so that it is reported like any other counterexample."""
     rule = FailedRunRule(run, labels)
-    broken = dict.fromkeys(breach.invariant for breach in run.player.breaches)
+    broken = dict.fromkeys(breach.invariant for breach in worst_first(run.player.breaches))
     laws = tuple(
         # Each of these invariants holds until the last step, and fails there.
         Law(*title_of(invariant_named(each)), (PLAYED,), rule.is_going_on)
