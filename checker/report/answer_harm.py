@@ -14,6 +14,7 @@ from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec import answers
 from malachi_model.spec.laws import harm
+from malachi_model.spec.truth import Wish
 from malachi_model.spec.vocabulary import RangeId, Skip
 
 ENDINGS = {
@@ -76,7 +77,7 @@ def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PL
         case answers.Timeout(unanswered):
             return f"the window of a fence passes with {counted(unanswered, 'produce')} unanswered"
         case answers.Spread(holders, wish):
-            return f"a segment is on {' '.join(holders)}, against {shown(wish)}"
+            return f"a segment is on {' '.join(holders)}, but has to be on {_wanted(wish)}"
         case answers.Retained():
             limits = {"age": it.max_age, "size": it.max_bytes}
             kept = " and ".join(f"{x} {most}" for x, most in limits.items() if most is not None)
@@ -90,6 +91,20 @@ def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PL
         case answers.Retry():
             return "a batch goes back to the sealed segment that has just refused one"
     return f"a client gets {it}"  # type: ignore[unreachable]  # the answer of a new promise
+
+
+def _wanted(wish: Wish) -> str:
+    """Return where the operator wants a segment to be."""
+    count = min(wish.replication_factor, len(wish.brokers))
+    wanted = f"{counted(count, 'distinct broker')} out of {' '.join(wish.brokers) or 'none'}"
+    if wish.spread_by is None:
+        return wanted
+    places = (
+        f"{broker} in {attributes.get(wish.spread_by, 'none')}"
+        for broker, attributes in sorted(wish.attributes.items())
+    )
+    least = f" over at least {wish.min_domains}" if wish.min_domains and wish.is_hard else ""
+    return f"{wanted}, spread by {wish.spread_by}{least} ({', '.join(places) or 'none is known'})"
 
 
 def _describe_reading(it: answers.Consumed) -> str:

@@ -27,6 +27,7 @@ from malachi_model.checker.report.hole_overview import (
     planned_repairs,
     smallest_fix,
 )
+from malachi_model.checker.report.notation import script_text
 from malachi_model.checker.report.sequence_diagrams import sequence_svg
 from malachi_model.checker.search.report import Trace
 
@@ -191,7 +192,7 @@ def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
 def model_run_lines(bug: Bug, trace: Trace) -> Iterator[str]:
     """Yield the text of a bug's `model_run`. Its lines are numbered by the script."""
     yield "Its run in the model, which does the same with all repairs:"
-    yield from (move.label for move in trace.moves)
+    yield from (script_text(move.label) for move in trace.moves)
     yield f"This violates the property: {trace.law.sentence}"
     yield f"See it again: malachi-model check {quote(bug.model_run)}"
 

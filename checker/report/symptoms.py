@@ -1,4 +1,4 @@
-"""Says what has gone wrong when an invariant is violated that is not about an answer to a client."""
+"""Says what has gone wrong when a run violates an invariant that judges no answer to a client."""
 
 from collections.abc import Mapping
 
