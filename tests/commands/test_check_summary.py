@@ -31,6 +31,8 @@ from tests.support.search_models import below, counters
 from tests.support.verdict_blocks import before_the_verdict, verdict_block
 
 SCREEN = 24
+STORY = SCREEN + 10
+"""A counterexample also has its opening paragraph and its legend."""
 SEALED = "a_sealed_length_is_what_closing_answered"
 
 
@@ -168,8 +170,8 @@ def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, ar
     code, said = check(scopes, *(each.name for each in scopes if are_named))
 
     said = before_the_verdict(said) if are_named else before_the_table(said)
-    screen = "\n".join(said.splitlines()[-SCREEN:])
-    assert (code, fits(screen if are_named else said)) == (Exit.BROKEN, True)
+    screen = "\n".join(said.splitlines()[-STORY:])
+    assert (code, fits(screen if are_named else said, STORY)) == (Exit.BROKEN, True)
     assert said.count(" 1. ") == 1
     assert "3. f1 records that t/r0/s0 ends at 1" in screen
     assert f"\nbroken: {SEALED} [ROL-3]\n" in screen

@@ -12,6 +12,7 @@ from itertools import pairwise
 from operator import getitem
 
 from malachi_model.checker.model.scopes.scope_types import Scope, Size
+from malachi_model.checker.report.state_texts import label_text, state_text
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
@@ -65,9 +66,10 @@ class Reachable:
             return
         steps = counted(len(trace.moves), "step")
         yield f"{counted(count, f'{word} state')}, the first after {steps}:"
-        yield from (f"{number:>2}. {move.label}" for number, move in enumerate(trace.moves, 1))
+        for number, move in enumerate(trace.moves, 1):
+            yield f"{number:>2}. {label_text(move.label, trace.initial)}"
         states = (trace.initial, *(each.parts for each in trace.moves))
-        *_, before, after = map(self.scope.show, states)
+        *_, before, after = (state_text(state, self.scope.show) for state in states)
         yield from (f"      {each}" for each in diff_lines(before, after))
 
 
