@@ -64,7 +64,7 @@ TERMS = {
     "other caller": "The other caller is retention, an operator, or a frontend that has no lane.",
     r"commits \S+ at ((\d+)\.(\d+))": r"The position \1 is offset \3 of source \2.",
     r"\bsource \d": "The sources of a range are its ancestors and then itself, counted from 0.",
-    "is asked": "`is asked` shows what a frontend answers about topics and consumer groups.",
+    "is asked(?! to)": "`is asked` shows what a frontend answers about topics and groups.",
     "finds what is": "`finds what is ...` asks which segments retention would delete.",
     "in vain": "A request that is made `in vain` has to be refused.",
     "things settle": "When `things settle`, time passes until every unanswered fence is due again,"
