@@ -37,7 +37,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.blind_defects import cpu_seconds_of_children
-from malachi_model.checker.commands.core.check_campaigns import campaigns_for
+from malachi_model.checker.commands.core.check_campaigns import Campaign, campaigns_for
 from malachi_model.checker.commands.core.check_edit import EditCheck
 from malachi_model.checker.commands.core.check_searches import job_of, recorded_states
 from malachi_model.checker.commands.core.protocols import (
@@ -249,7 +249,9 @@ def _breaks_in_run(bug: Bug, protocol: Protocol, seed: int) -> bool:
     sampler, tally = protocol.sampler(), Tally()
     if bug.defect is not None:
         sampler = DefectiveSampler(frozenset(protocol.repairs), bug.defect)
-    sampler.count_run(seed, tally)
+    (sample,) = Campaign(protocol, range(seed, seed + 1)).samples()
+    is_of_check = seed in protocol.seeds(Level.QUICK)
+    sampler.count_run(sample.played_seeds()[0] if is_of_check else seed, tally)
     return tally.after_experiments().failing is not None
 
 

@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -36,7 +36,8 @@ class Campaign:
         """Return the runs in batches."""
         from malachi_model.checker.commands.core import random_runs  # noqa: PLC0415 - slow to import
 
-        return random_runs.make_samples(self.protocol.sampler(), self.seeds)
+        samples = random_runs.make_samples(self.protocol.sampler(), self.seeds)
+        return [replace(sample, has_both_sorts=True) for sample in samples]
 
     def owns(self, sample: "Sample") -> bool:
         """Return whether a batch of runs is one of this campaign's protocol."""

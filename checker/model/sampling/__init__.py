@@ -8,6 +8,9 @@ faults, `drawing` the order of the operations, and `act_runner` the fates of the
 failure is searched, shown and saved like that of any scope. `paths` makes such a script from a path
 of a search.
 
+Those are the *mixed* runs. Other seeds stand for *swarm* runs, which repeat fewer kinds more often:
+see `swarm_table` and `swarm_runs`.
+
 The target's ordinary random runs are in `network`. The runs that `check` adds after an edit, for
 any protocol, are here, and begin in `near_edit`.
 """

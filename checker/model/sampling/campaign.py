@@ -34,6 +34,13 @@ from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.player import Player, play_as
 from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, script_of
+from malachi_model.checker.model.sampling.swarm_runs import SwarmRunner
+from malachi_model.checker.model.sampling.swarm_table import (
+    BLOCK,
+    draw_swarm,
+    is_swarm_seed,
+    yields_to_swarm,
+)
 from malachi_model.checker.model.scopes.building import tolerance_for
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.report import collector_paused
@@ -127,8 +134,14 @@ class ClusterSampler:
     def play(self, seed: int) -> Player:
         """Play a seed's run, and return its finished player. Raises ModelError if a rule raises."""
         dice = Dice(seed)
-        player = self.new_player(seed, draw_cluster(dice))
-        play_as(f"the random run of seed {seed}", player, Drawer(dice, player).play)
+        if is_swarm_seed(seed):
+            swarm = draw_swarm(dice)
+            player = self.new_player(seed, swarm.cluster)
+            play = SwarmRunner(dice, player, swarm).play
+        else:
+            player = self.new_player(seed, draw_cluster(dice))
+            play = Drawer(dice, player).play
+        play_as(f"the random run of seed {seed}", player, play)
         return player
 
     def new_violations(self, player: Player) -> frozenset[str]:
@@ -241,6 +254,8 @@ class Sample:
     """The time since the epoch after which no further run begins."""
     target: TargetSampler | None = None
     """The protocol, if it is not the documented one with `repairs`."""
+    has_both_sorts: bool = False
+    """Whether some seeds of Malachi's protocol give way to swarm seeds, as in `check`."""
 
     def __str__(self) -> str:
         return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
@@ -250,11 +265,17 @@ class Sample:
         """What plays the seeds."""
         return self.target or ClusterSampler(self.repairs)
 
+    def played_seeds(self) -> list[int]:
+        """Return the seeds whose runs it plays, in order."""
+        if self.target is not None or not self.has_both_sorts:
+            return list(self.seeds)
+        return [seed + BLOCK if yields_to_swarm(seed) else seed for seed in self.seeds]
+
     def play(self, _show: Callable[[str], None] | None = None) -> Tally:
         """Play the seeds in order until a failure, an interrupt or the deadline; count results."""
         sampler, tally = self.sampler, Tally()
         with collector_paused():
-            for seed in self.seeds:
+            for seed in self.played_seeds():
                 is_interrupted = REQUEST.is_made
                 if is_interrupted or time.time() > (self.deadline or float("inf")):
                     break

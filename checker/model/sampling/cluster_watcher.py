@@ -30,12 +30,16 @@ from malachi_model.checker.model.sampling.drawing import Drawer
 from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
 from malachi_model.checker.model.sampling.player import Begun, Player, play_as
+from malachi_model.checker.model.sampling.swarm_runs import SwarmRunner
+from malachi_model.checker.model.sampling.swarm_table import Swarm, draw_swarm, yields_to_swarm
 from malachi_model.checker.support.differences import Names, differences, shown
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 STEPS_BACK = (0, 0, 0, 1, 2, 4, 8)
 """How far before its place a run turns. What an edited step does often depends on the last few."""
+KINDS_IN_AN_END = (1, 1, 2)
+"""How many kinds a swarm draws after a turn. The acts that have led to the edit come on top."""
 MOST_LINES = 4
 """The most differences that are shown of one step."""
 WIDTH = 160
@@ -105,7 +109,10 @@ class ClusterWatcher:
         has_differed = difference is not None or (trial.history or History()).has_differed
         history = History(tuple(played.step for played in player.played), has_differed)
         is_broken = self._is_failure(player, has_differed=has_differed)
-        return Observation(is_broken, taken, [*places.values()], difference, history)
+        features = () if trial.turns else _features(trial, player)
+        return Observation(
+            is_broken, taken, [*places.values()], difference, history, features=features
+        )
 
     def _is_failure(self, player: Player, *, has_differed: bool) -> bool:
         """Return whether a finished run has a violation that no known bug explains."""
@@ -128,15 +135,29 @@ class ClusterWatcher:
     def _play(self, trial: Trial) -> Player:
         """Play a trial on the edited rules, and keep its steps in `begun` for the comparison."""
         dice = Dice(trial.seed)
-        player = self._sampler.new_player(_last_seed(trial), draw_cluster(dice))
+        swarm = _swarm_of(trial, dice)
+        cluster = draw_cluster(dice) if swarm is None else swarm.cluster
+        player = self._sampler.new_player(_last_seed(trial), cluster)
         player.positions = draw_positions(dice)
         player.begun = []
         if trial.turns:
             play = partial(_turn, trial, player)
         else:
-            play = partial(Drawer(dice, player).play, draw_start_near(dice, self._numbers))
+            drawer = Drawer(dice, player) if swarm is None else SwarmRunner(dice, player, swarm)
+            play = partial(drawer.play, draw_start_near(dice, self._numbers))
         play_as("an edit-guided random run", player, play)
         return player
+
+
+def _swarm_of(trial: Trial, dice: Dice) -> Swarm | None:
+    """Draw the swarm with which a trial begins; None if it begins as a mixed run."""
+    return draw_swarm(dice, trial.preferences) if yields_to_swarm(trial.seed) else None
+
+
+def _features(trial: Trial, player: Player) -> tuple[str, ...]:
+    """Return the kinds of acts and faults that a run has had, and a swarm run's settings."""
+    swarm = _swarm_of(trial, Dice(trial.seed))
+    return tuple(sorted(player.reached)) if swarm is None else swarm.features
 
 
 def _last_seed(trial: Trial) -> int:
@@ -155,7 +176,12 @@ def _turn(trial: Trial, player: Player) -> None:
         if not player.broken:
             player.play(step)
     player.begun = []
-    Drawer(dice, player).go_on([ACTS[name] for name in turn.lead])
+    favoured = [ACTS[name] for name in turn.lead]
+    if yields_to_swarm(turn.seed):
+        swarm = draw_swarm(dice, turn.preferences, counts=KINDS_IN_AN_END)
+        SwarmRunner(dice, player, swarm).go_on(favoured)
+    else:
+        Drawer(dice, player).go_on(favoured)
 
 
 def _act_of(player: Player, step: Begun) -> Task:

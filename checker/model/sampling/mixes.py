@@ -130,7 +130,7 @@ def draw_cluster(dice: Dice) -> Script:
     # How many racks a segment has to span. One for each replica is the hardest, and counts twice.
     domains = dice.pick((replicas, *range(1, replicas + 1)))
     has_racks = dice.flip(RACKS if is_replicated else RACKS_IF_UNREPLICATED)
-    racks = _draw_racks(dice, brokers, domains) if has_racks else []
+    racks = draw_racks(dice, brokers, domains) if has_racks else []
     timeout = dice.pick(FENCE_TIMEOUTS_MS)
     return Script(
         brokers=brokers,
@@ -151,7 +151,7 @@ def draw_cluster(dice: Dice) -> Script:
     )
 
 
-def _draw_racks(dice: Dice, brokers: int, least: int) -> list[str]:
+def draw_racks(dice: Dice, brokers: int, least: int) -> list[str]:
     """Draw the rack of each broker, so that there are `least` different racks, or one more."""
     names = "abcdef"
     racks = list(names[:least])

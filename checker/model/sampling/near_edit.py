@@ -29,6 +29,7 @@ from random import Random
 from typing import Any, NamedTuple, Protocol
 
 from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.search.swarm import Affinities, Preferences
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 
 # The shares below balance finding new places against trying the known ones further. The exact
@@ -67,6 +68,8 @@ class Turn(NamedTuple):
     at: int
     seed: int
     lead: tuple[Any, ...] = ()
+    preferences: Preferences = ()
+    """The kinds that the rest prefers, if it is drawn as a swarm."""
 
 
 class Trial(NamedTuple):
@@ -82,6 +85,8 @@ class Trial(NamedTuple):
     """If not 0, the trial is so many short runs, which all go on from its last turn."""
     is_rewound: bool = False
     """Whether the follow-ups begin some requests before the turn, and then repeat those."""
+    preferences: Preferences = ()
+    """The kinds and settings that the seed's run prefers, if it is a swarm run."""
 
     @property
     def cost(self) -> int:
@@ -131,6 +136,8 @@ class Observation(NamedTuple):
     """How a message has broken a guarantee on which the proof relies."""
     mattered: int = 1
     """If there is a `difference`, in how many of the trial's runs a step differed."""
+    features: tuple[str, ...] = ()
+    """The kinds and varied settings of a run without a turn, from which `Affinities` learns."""
 
 
 class Watcher(Protocol):
@@ -183,7 +190,7 @@ class _Places:
         trial, place = kept
         return (AFTER_A_TURN + place.at) * (1 + self._seeds[trial.seed])
 
-    def draw(self) -> Trial:
+    def draw(self, preferences: Preferences = ()) -> Trial:
         """Return a trial that continues from a place, mostly an early one that was seldom tried."""
         dice, tries = self._dice, self._tries
         # The kind is drawn first, so that a kind with many places gets no larger share.
@@ -198,7 +205,7 @@ class _Places:
         ((trial, place),) = dice.choices(candidates, weights)
         tries.update([kind, (kind, place.context)])
         self._seeds[trial.seed] += 1
-        turn = Turn(place.at, dice.getrandbits(32), place.lead)
+        turn = Turn(place.at, dice.getrandbits(32), place.lead, preferences)
         return trial._replace(turns=(*trial.turns, turn))
 
 
@@ -232,6 +239,7 @@ class NearEdit:
         """The places at which it has run, and has given the recorded result."""
         self._suspect = _Places(self._dice)
         """The places at which it has sent a message that violates its guarantee."""
+        self._affinities = Affinities()
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
         self._passes: Counter[str] = Counter()
         self._reaching: list[tuple[int, Trial]] = []
@@ -276,13 +284,14 @@ class NearEdit:
             return Trial(next(self._seeds), arranged=self._unplayed.pop())
         if dice.random() >= FRESH and (places := self._choose_places()).kinds:
             # The trial that found the place may have been a series, but this one is drawn anew.
-            trial = places.draw()._replace(follow_ups=0, is_rewound=False)
+            trial = places.draw(self._affinities.preferences())
+            trial = trial._replace(follow_ups=0, is_rewound=False)
             if self.watcher.follow_ups and dice.random() < FOLLOWED_UP:
                 share = REWOUND_WITHOUT_DIFFERENCE if places is self._others else REWOUND
                 is_rewound = dice.random() < share
                 return trial._replace(follow_ups=self.watcher.follow_ups, is_rewound=is_rewound)
             return trial
-        return Trial(next(self._seeds))
+        return Trial(next(self._seeds), preferences=self._affinities.preferences())
 
     def _choose_places(self) -> _Places:
         """Draw the corpus for the next trial, favouring the places that are closest to harm.
@@ -309,6 +318,9 @@ class NearEdit:
         self._passes.update(seen.taken)
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
+        if seen.features:
+            differences = [place.kind for place in seen.places if place.differs]
+            self._affinities.note(seen.features, [*seen.taken, *differences])
         if seen.is_broken:
             tally.failing = trial
         elif len(trial.turns) < MOST_TURNS:
