@@ -14,8 +14,8 @@ from testbed.screenshots import FILE, HEADER, TARGET_FILE, mark, screen, target_
 
 WIDTH = 1150
 """The width in pixels: just enough to show two sets of rules side by side."""
-SCALE = 900 / WIDTH
-"""The picture is 900 pixels wide, as GitHub shows it."""
+SCALE = 860 / WIDTH
+"""The picture is 860 pixels wide, about as GitHub shows it."""
 GREY_TEXT = ["--disable-lcd-text"]
 """Without coloured edges on letters, the file is smaller and scales better."""
 
