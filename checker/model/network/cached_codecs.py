@@ -7,7 +7,7 @@ import orjson
 from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.calls.wire_codecs import Codec, memoize
 from malachi_model.checker.model.network.codecs import Codecs
-from malachi_model.checker.model.network.simulator.revisions import REVISIONS
+from malachi_model.checker.model.network.simulator.revisions import LATEST, REVISIONS
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.target.messages import CopyReport
 from malachi_model.reference.target.values import Disk, Log, RequestId, Segment, Settings, Topic
@@ -33,9 +33,16 @@ MOST_VALUES = 500
 class CachedCodecs(Codecs):
     """The JSON that these codecs return is shared, and must not be changed."""
 
+    def __init__(
+        self, *, caches_records: bool = True, is_brief: bool = False, revision: int = LATEST
+    ) -> None:
+        """The records of a test repeat. Real ones do not, and may be too large to keep."""
+        super().__init__(is_brief=is_brief, revision=revision)
+        self._cached = set(REPEATED) if caches_records else set(REPEATED) - {Record}
+
     def _record(self, kind: type) -> Codec[Any]:
         codec = super()._record(kind)
-        if kind not in REPEATED:
+        if kind not in self._cached:
             return codec
         decoded: dict[bytes, object] = {}
 

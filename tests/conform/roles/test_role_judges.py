@@ -269,12 +269,10 @@ def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_pat
 def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
     class Forgetting(RoleServer):
         def _load(self, name, init):
-            super()._load(name, init)
-            saved = self._node
             super()._load(name, replace(init, folder=str(tmp_path / "empty")))
-            new = getattr(self._node, field)
+            new = getattr(self._machine.state, field)
             super()._load(name, init)
-            self._node = replace(saved, **{field: new})
+            self._machine.state = replace(self._machine.state, **{field: new})
 
     programs = programs_of(role, tmp_path, server=Forgetting)
 
@@ -290,8 +288,10 @@ def test_a_marker_that_a_restart_loses_is_noticed(status, tmp_path):
     class Forgetting(RoleServer):
         def _load(self, name, init):
             super()._load(name, init)
-            kept = Map(it for it in self._node.copies.items() if it[1].status is not status)
-            self._node = replace(self._node, copies=kept)
+            kept = Map(
+                it for it in self._machine.state.copies.items() if it[1].status is not status
+            )
+            self._machine.state = replace(self._machine.state, copies=kept)
 
     programs = programs_of("store", tmp_path, server=Forgetting)
 

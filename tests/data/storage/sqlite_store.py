@@ -10,20 +10,19 @@ import sqlite3
 import sys
 import zlib
 
-from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
+from whole_state import WholeState, serve
 
 
 def digest(rows):
     return zlib.crc32(json.dumps(sorted(rows.items())).encode())
 
 
-class SqliteStore(RoleServer):
-    database = None
+class SqliteStore(WholeState):
+    def close(self):
+        self.database.close()
 
-    def _read(self):
-        if self.database is not None:
-            self.database.close()
-        folder = self._file.parent
+    def read(self):
+        folder = self.folder
         self.count_file = folder / "count"
         if sys.argv[2] != "OFF":  # SQLite does not sync the log that it recovers after a kill.
             for found in (*folder.iterdir(), folder):
@@ -54,8 +53,7 @@ class SqliteStore(RoleServer):
             raise ValueError("damaged")
         return rows
 
-    def _save(self):
-        saved = {key: it.encode(getattr(self._node, key)) for key, it in self._codecs.items()}
+    def save(self, saved):
         rows = {json.dumps(pair[0]): json.dumps(pair) for pair in saved.pop("copies")}
         rows |= {key: json.dumps(value) for key, value in saved.items()}
         rows["count"] = self.rows.get("count", 0) + 1
@@ -69,4 +67,4 @@ class SqliteStore(RoleServer):
             self.count_file.write_bytes(b"%09d" % rows["count"])
 
 
-serve_role(SqliteStore("store"), sys.stdin.buffer, sys.stdout.buffer)
+serve("store", SqliteStore)

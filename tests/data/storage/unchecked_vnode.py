@@ -1,13 +1,15 @@
 """A vnode that writes plain JSON to two files in turns, without a checksum."""
 
-import json, os, sys
-from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
+import json
+from malachi_model.checker.runtime.database import sync
+from whole_state import WholeState, serve
 
-class Server(RoleServer):
-    def _read(self):
+class Slots(WholeState):
+    def read(self):
         self.number, newest = 0, None
-        for slot in self._file.parent.glob("slot-*"):
-            self._sync(slot)
+        sync(self.folder)
+        for slot in self.folder.glob("slot-*"):
+            sync(slot)
             try:
                 number, saved = json.loads(slot.read_bytes())
             except ValueError:
@@ -16,12 +18,11 @@ class Server(RoleServer):
                 self.number, newest = number, saved
         return newest
 
-    def _save(self):
-        saved = {key: codec.encode(getattr(self._node, key)) for key, codec in self._codecs.items()}
+    def save(self, saved):
         self.number += 1
-        slot = self._file.with_name(f"slot-{self.number % 2}")
+        slot = self.folder / f"slot-{self.number % 2}"
         slot.write_text(json.dumps([self.number, saved]))
-        self._sync(slot)
-        self._sync(slot.parent)
+        sync(slot)
+        sync(slot.parent)
 
-serve_role(Server("vnode", syncs=True), sys.stdin.buffer, sys.stdout.buffer)
+serve("vnode", Slots)

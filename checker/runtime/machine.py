@@ -1,0 +1,76 @@
+"""A role together with its storage. Both a real node and `conform serve --role` run one."""
+
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+
+from malachi_model.checker.model.network.simulator.nodes import Event, Node
+from malachi_model.checker.runtime.storage import DamagedCopyError, Storage
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.reference.target import store, vnode
+from malachi_model.reference.target.coordinator import Coordinator
+from malachi_model.reference.target.events import Damage, Tick
+from malachi_model.reference.target.frontend import Frontend
+from malachi_model.reference.target.messages import Sends
+from malachi_model.reference.target.values import Address, Settings
+from malachi_model.spec.vocabulary import Broker, VnodeId
+
+Step = Callable[[Node, Event], tuple[Node, Sends]]
+
+
+def first_state(role: str, name: Address, settings: Settings) -> Node:
+    """Return the state of a node whose folder is empty."""
+    match role:
+        case "store":
+            return store.blank(settings, Broker(name))
+        case "vnode":
+            return vnode.first_state(settings, VnodeId(name))
+        case "coordinator":
+            return Coordinator(settings)
+        case _:
+            return Frontend(settings)
+
+
+class Machine:
+    """Lets a role take steps, and holds their messages back until the new state is durable."""
+
+    def __init__(self, step: Step, first: Node, storage: Storage | None) -> None:
+        self._step, self._storage = step, storage
+        with _stop_at_disk_errors():
+            self.state = first if storage is None else storage.load(first)
+
+    def run(self, events: Iterable[Event]) -> Sends:
+        """Take a step for each event, sync once, and return the messages. Raises CommandError."""
+        with _stop_at_disk_errors():
+            sends = tuple(send for event in events for send in self._take(event))
+            if self._storage is not None:
+                self._storage.commit()
+        return sends
+
+    def close(self) -> None:
+        """Release the node's folder."""
+        if self._storage is not None:
+            self._storage.close()
+
+    def _take(self, event: Event) -> Sends:
+        try:
+            state, sends = self._step(self.state, event)
+        except DamagedCopyError as error:
+            # A step is a pure function, so the failed one has changed nothing.
+            return self._take(Damage(error.segment_id)) + self._take(event)
+        if self._storage is not None:
+            self._storage.write(self.state, state)
+            # This waits for a tick, because a copy is often read right after its fence.
+            if isinstance(event, Tick) and isinstance(state, store.Store):
+                state = self._storage.without_closed_records(state)
+        self.state = state
+        return sends
+
+
+@contextmanager
+def _stop_at_disk_errors() -> Iterator[None]:
+    """After a failed write or sync, nobody knows what is on the disk. The node must not go on."""
+    try:
+        yield
+    except (sqlite3.Error, OSError) as error:
+        raise CommandError(f"the node cannot use its folder ({error}): check the disk") from None

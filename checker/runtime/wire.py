@@ -1,0 +1,75 @@
+"""The lines on a node's TCP connections: one JSON envelope each, with `src`, `dest` and `body`.
+
+Besides the protocol's messages, a body can be one of the host's own, which no role ever sees.
+`docs/reference/serve.md` describes them.
+"""
+
+from typing import Any, NamedTuple
+
+import orjson
+
+from malachi_model.checker.model.calls import terms
+from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.network.cached_codecs import CachedCodecs
+from malachi_model.reference.target.messages import Message
+from malachi_model.reference.target.values import Address
+
+HOST = "127.0.0.1"
+HELLO, WELCOME, PING, PONG, ERROR = "Hello", "Welcome", "Ping", "Pong", "Error"
+MALFORMED, WRONG_CLUSTER = "malformed", "wrong_cluster"
+"""The codes of the errors that close a connection."""
+TOO_LARGE, OVERLOADED = "too_large", "overloaded"
+"""The codes of the errors that refuse one request, which has then had no effect."""
+CODECS = CachedCodecs(caches_records=False, is_brief=True)
+"""For files and between nodes. It leaves out each field that has its default."""
+FULL_CODECS = CachedCodecs(caches_records=False)
+"""For clients, which should not have to know the defaults."""
+
+Body = dict[str, Any]
+
+
+class HostError(Exception):
+    """A host has refused a line, before any role has seen it."""
+
+    def __init__(self, code: str, text: str) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+class Envelope(NamedTuple):
+    """One line."""
+
+    src: Address
+    dest: Address
+    body: Body
+
+    def line(self) -> bytes:
+        """Return the bytes to send."""
+        return orjson.dumps(self._asdict(), option=orjson.OPT_APPEND_NEWLINE)
+
+    def message(self) -> Message:
+        """Return the body as a message of the protocol. Raises MalformedError."""
+        message: Message = CODECS.of(Message).decode(self.body, "body")
+        return message
+
+
+def parse_object(line: bytes) -> Body:
+    """Return the JSON object on a line. Raises MalformedError."""
+    try:
+        return terms.fields(orjson.loads(line), "the line")
+    except orjson.JSONDecodeError as error:
+        raise MalformedError(f"the line is not JSON ({error})") from None
+
+
+def parse_envelope(line: bytes) -> Envelope:
+    """Return the envelope on a line. Its body has a `type`. Raises MalformedError."""
+    given = parse_object(line)
+    src, dest = (terms.text(terms.field(given, name, ""), name) for name in ("src", "dest"))
+    body = terms.fields(terms.field(given, "body", ""), "body")
+    terms.text(terms.field(body, "type", "body"), "body.type")
+    return Envelope(src, dest, body)
+
+
+def encode(message: Message, codecs: CachedCodecs = CODECS) -> Body:
+    """Return a message as the body of an envelope."""
+    return terms.fields(codecs.of(type(message)).encode(message), "body")
