@@ -2,7 +2,6 @@
 
 from dataclasses import astuple, dataclass
 
-from malachi_model.checker.model.network.wording import operation_text, result_text
 from malachi_model.reference.target.messages import (
     CheckHealth,
     Consume,
@@ -37,6 +36,8 @@ class RequestError(Exception):
         self.may_have_taken_effect = not (refusal.is_definite or is_read)
 
     def __str__(self) -> str:
+        from malachi_model.checker.model.network.wording import operation_text, result_text  # noqa: PLC0415 - slow to import
+
         operation, refusal = self.args
         if self._is_under_way:
             return f"{operation_text(operation)}: there is no answer yet; call deliver or settle"
