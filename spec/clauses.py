@@ -18,7 +18,7 @@ TARGET_PAGES = tuple(
     f"{TARGET}/{name}"
     for name in (
         *("model", "store", "closing", "vnode", "membership", "frontend", "coordinator"),
-        *("operating", "guarantees", "liveness", "values", "messages", "differences"),
+        *("operating", "deployment", "guarantees", "liveness", "values", "messages", "differences"),
     )
 )
 """The pages that follow the first page of the target's chapter, in reading order."""

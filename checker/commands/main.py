@@ -53,6 +53,7 @@ PLACES = {
     "schema": "core.spec:schema",
     "prove": "proofs.prove:prove",
     "conform": "conform.group:conform",
+    "serve": "tools.serve:serve",
     "site": "tools.site:site",
     "draw": "tools.site:draw",
 }
@@ -75,6 +76,7 @@ GROUPS = MappingProxyType(
         },
         "Test an implementation": {
             "conform": "Test your own node or running cluster against the specification.",
+            "serve": "Run a real cluster of the target protocol on this machine.",
             "judge": "Check a saved run, a client history or an event log.",
         },
         "For Malachi only": {
@@ -96,7 +98,7 @@ GROUPS = MappingProxyType(
 """The commands as the help groups and describes them. The aliases of `judge` are left out."""
 COMMON = frozenset(
     {"explore", "explain", "spec", "findings", "check", "compare", "prove"}
-    | {"conform", "cluster", "judge"}
+    | {"conform", "serve", "cluster", "judge"}
 )
 """The commands that `--help` lists. `--help-all` lists the others too."""
 

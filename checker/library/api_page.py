@@ -22,7 +22,8 @@ INTRODUCTION = (
     "This page lists everything that you can import from `malachi_model`, as in "
     "`from malachi_model import Cluster`. It is generated from the docstrings. For examples, see "
     "[Simulate a cluster](../guides/python.md) and [The Python library](python-library.md).\n\n"
-    "The main entry points are [`Cluster`](#cluster), [`Broker`](#broker) and [`check`](#check). "
+    "The main entry points are [`Cluster`](#cluster), [`connect`](#connect), "
+    "[`Broker`](#broker) and [`check`](#check). "
     "[The last table](#other-types) says where to find the types that have no section here. "
     "A call with a wrong argument raises `TypeError` or `ValueError`, and changes nothing.\n"
 )
@@ -54,7 +55,9 @@ RETURNED = {
     "Frontend": "reference.frontend",
 }
 """The classes whose values a program gets from the library, each with its module."""
-OPENED = frozenset({"Broker", "ClusterMachine", "RequestError"})
+BASES = {"TopicRequests": "checker.library.topic_requests"}
+"""The base classes whose methods are shown with each class that inherits them."""
+OPENED = frozenset({"Broker", "Client", "ClusterMachine", "RequestError"})
 """The classes whose constructor a program does not call."""
 FOR_PROGRAMS = {
     "Roles": (),
@@ -109,7 +112,7 @@ def _other_types() -> Iterator[str]:
         *((title.partition(" ")[0], home) for title, home in RETURNED.items()),
     }
     rows = {}
-    for name, home in shown:
+    for name, home in shown | BASES.items():
         for used in _type_names(_definition(name, home)):
             if found := _resolve(used, home):
                 rows[found[:2]] = found[2]
@@ -166,6 +169,11 @@ def _entry(node: Definition) -> Iterator[str]:
     yield f"{_prose(ast.get_docstring(node))}\n"
     if isinstance(node, ast.ClassDef):
         yield from _members(node)
+        for base in map(ast.unparse, node.bases):
+            if base in BASES:
+                inherited = _definition(base, BASES[base])
+                assert isinstance(inherited, ast.ClassDef)
+                yield from _members(inherited)
         yield ""
 
 

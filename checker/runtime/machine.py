@@ -36,8 +36,12 @@ class Machine:
 
     def __init__(self, step: Step, first: Node, storage: Storage | None) -> None:
         self._step, self._storage = step, storage
-        with _stop_at_disk_errors():
-            self.state = first if storage is None else storage.load(first)
+        try:
+            with _stop_at_disk_errors():
+                self.state = first if storage is None else storage.load(first)
+        except CommandError:
+            self.close()
+            raise
 
     def run(self, events: Iterable[Event]) -> Sends:
         """Take a step for each event, sync once, and return the messages. Raises CommandError."""

@@ -53,12 +53,12 @@ class Envelope(NamedTuple):
         return message
 
 
-def parse_object(line: bytes) -> Body:
+def parse_object(line: bytes, name: str = "the line") -> Body:
     """Return the JSON object on a line. Raises MalformedError."""
     try:
-        return terms.fields(orjson.loads(line), "the line")
+        return terms.fields(orjson.loads(line), name)
     except orjson.JSONDecodeError as error:
-        raise MalformedError(f"the line is not JSON ({error})") from None
+        raise MalformedError(f"{name} is not JSON ({error})") from None
 
 
 def parse_envelope(line: bytes) -> Envelope:

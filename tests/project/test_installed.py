@@ -36,7 +36,7 @@ CASES = [
     pytest.param(extra, name, marks=[] if extra == PLAIN and name != "prove" else pytest.mark.long)
     for extra in (PLAIN, *EXTRAS)
     for name in names_in(cli)
-    if name != SERVER
+    if name not in {SERVER, "serve"}  # tests/runtime/test_serve_manual.py runs the wheel's `serve`
     if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
 ]
 """An extra only adds packages, so CI's default parts run the commands without one. For `prove`,

@@ -133,6 +133,20 @@ def age(text: str) -> float:
     " than G3.",
 )
 @click.option("--demo", is_flag=True, help="Test a built-in simulated cluster, with faults.")
+@click.option(
+    "--serve",
+    is_flag=True,
+    help="Form a real cluster of the target protocol, as `malachi-model serve` does, and test it"
+    " under kills, pauses and wiped disks.",
+)
+@click.option(
+    "--program",
+    "programs",
+    multiple=True,
+    metavar="NODE=COMMAND",
+    help="With --serve, run this program in the place of a node, as in 'b2=node store.js'. May be"
+    " repeated.",
+)
 @generation_option
 @wrong_option
 @click.option(
@@ -168,7 +182,8 @@ def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # no
     sent. To try it without a cluster, pass `--demo`. See docs/guides/check-a-cluster.md.
 
     The cluster runs Malachi, unless you pass `--client` with a small program that produces to and
-    consumes from another broker. See docs/guides/test-a-broker.md.
+    consumes from another broker. See docs/guides/test-a-broker.md. With `--serve`, the command
+    starts a cluster of the target protocol itself. See docs/guides/run-a-cluster.md.
 
     With `--scenario`, the command tests for one particular bug. The exit code is then 1 if the bug
     appeared, 0 if it did not, and 3 if the test could not decide. In a scenario, the demo cluster

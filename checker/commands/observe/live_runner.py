@@ -17,7 +17,7 @@ from typing import Any, Generic, NoReturn, TypeVar
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.observe.live import live_page, live_report, live_run
+from malachi_model.checker.observe.live import live_page, live_report, live_run, served_faults
 from malachi_model.checker.observe.live.client_programs import ClientCommand
 from malachi_model.checker.observe.live.connections import (
     PASSWORD,
@@ -39,6 +39,8 @@ from malachi_model.checker.observe.live.scenarios.experiment import (
 )
 from malachi_model.checker.observe.live.scenarios.files import check_fit, load_scenario
 from malachi_model.checker.observe.live.scenarios.steps import ExpiredStep, Scenario
+from malachi_model.checker.runtime.folders import FRONTENDS
+from malachi_model.checker.runtime.served_cluster import ServedCluster
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.job_logs import is_on_github
@@ -129,13 +131,18 @@ class LiveOptions:
     scenario: str | None = None
     repairs: tuple[str, ...] = ()
     client: str | None = None
+    serve: bool = False
+    programs: tuple[str, ...] = ()
 
     def check_consistency(self) -> None:
         """Raise CommandError for options that do not go together, or too long a --text."""
-        if self.client is not None:
+        if self.serve:
+            self._check_serve_options()
+        elif self.client is not None:
             self._check_client_options()
-        if self.demo == bool(self.addresses):
-            raise CommandError("give either the HOST:PORT of one or more nodes, or --demo")
+        elif self.demo == bool(self.addresses):
+            said = "give either the HOST:PORT of one or more nodes, or --demo, or --serve"
+            raise CommandError(said)
         of_tls = {
             "ca": self.ca,
             "cert": self.cert,
@@ -150,6 +157,7 @@ class LiveOptions:
             ({"generation": self.generation, "wrong": self.wrong}, self.demo, "needs --demo"),
             (of_workload, not is_directed, "is not for --scenario"),
             ({"repairs": self.repairs}, self.demo and is_directed, "needs --demo and --scenario"),
+            ({"program": self.programs}, self.serve, "needs --serve"),
             (of_tls, self.tls, "needs --tls"),
             ({"key": self.key}, self.cert, "needs --cert"),
         ):
@@ -157,6 +165,23 @@ class LiveOptions:
                 raise CommandError(f"--{name} {why}")
         if len(self.text) > LONGEST_TEXT:
             raise CommandError(f"--text may have at most {LONGEST_TEXT:,} characters")
+
+    def _check_serve_options(self) -> None:
+        """Raise CommandError for the options that describe some other cluster."""
+        others = {
+            "HOST:PORT": self.addresses,
+            "--client": self.client is not None,
+            "--demo": self.demo,
+            "--faults": self.faults,
+            "--map": self.maps,
+            "--retention": self.retention is not None,
+            "--scenario": self.scenario is not None,
+            "--tls": self.tls,
+            "--user": self.user,
+        }
+        for name, value in others.items():
+            if value:
+                raise CommandError(f"{name} is not for --serve, which brings its own cluster")
 
     def _check_client_options(self) -> None:
         """Raise CommandError for the options that only a test of Malachi can have."""
@@ -205,7 +230,7 @@ class LiveOptions:
             patience=self.patience or default.patience,
             text=safe_text(self.text),
             plan=read_plan(self.faults) if self.faults else None,
-            awaits_faults=self.demo or self.seconds is None,
+            awaits_faults=self.demo or self.serve or self.seconds is None,
             retention=self.retention,
         )
 
@@ -281,7 +306,7 @@ def run_live_test(asked: LiveOptions) -> Exit:
     scenario = None if asked.scenario is None else load_scenario(asked.scenario)
     command = asked.client_command(settings)
     real = None
-    if not asked.demo:
+    if asked.addresses:
         addresses = list(map(parse_address, asked.addresses))
         if scenario is not None:
             check_fit(scenario, settings.plan, len(addresses), str(asked.faults))
@@ -307,7 +332,9 @@ def _test_with_workload(
     history = asked.out / f"{settings.topic}.jsonl"
 
     async def run(watcher: Watcher) -> RunFacts:
-        """Run the clients against the real cluster, or else against a new demo."""
+        """Run the clients against the real cluster, or else against a new one of our own."""
+        if asked.serve:
+            return await _run_on_served_cluster(asked, settings, history, watcher)
         async with nullcontext(real) if real else _demo_testbed(asked, settings) as bed:
             with live_run.history_file(history) as file:
                 if command is not None:
@@ -319,6 +346,29 @@ def _test_with_workload(
     result = live_report.judge_run(_run_with_progress(run), history, asked.demo_name())
     _write_reports(asked, result, [result], OF_WORKLOAD)
     return result.conclusion.exit_code, result.ran.problems
+
+
+async def _run_on_served_cluster(
+    asked: LiveOptions, settings: LiveSettings, history: Path, watcher: Watcher
+) -> RunFacts:
+    """Form a cluster of the target protocol beside the history, and run the workload on it."""
+    options = [*served_faults.OPTIONS, *(f"--program={program}" for program in asked.programs)]
+    client = ClientCommand(served_faults.CLIENT, history.with_suffix(".log"))
+    root = history.with_suffix(".cluster")
+    with ServedCluster(root, *options) as cluster, live_run.history_file(history) as file:
+        cluster.is_interrupted = watcher.is_interrupted
+        replaced = [program.partition("=")[0] for program in asked.programs]
+        settings = replace(settings, plan=served_faults.fault_plan(cluster, replaced))
+        addresses = [parse_address(cluster.address(name)) for name in FRONTENDS]
+        nodes = Nodes(addresses, Access(None, "", timeout=asked.timeout))
+        try:
+            ran = await live_run.run_with_program(client, nodes, settings, file, watcher)
+        except CommandError as error:
+            raise CommandError("; ".join([*cluster.complaints(), str(error)])) from None
+    # A node that has failed also makes the later faults fail.
+    ran.problems = cluster.complaints() or ran.problems
+    ran.broker, ran.cluster_folder = "the target protocol", root
+    return ran
 
 
 def _test_with_scenario(

@@ -36,6 +36,7 @@ MOST_RANGES = 8
 """The `split` fault stops at this many active ranges, the number of keys in the workload."""
 NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
 UNDO_TRIES, RANGE_TRIES = 3, 6
+FIRST_RECORD_SECONDS = 60
 
 Action = Callable[[Mapping[str, str]], Awaitable[object]]
 """A function that applies a fault or undoes it. Raises FaultError.
@@ -77,8 +78,10 @@ class FaultPlan:
     lasts: float
     find_primary: Query | None = None
     """Returns which of `nodes` is the primary of a range. Only scenarios ask that."""
-    is_simulated: bool = False
-    """Whether the faults are the demo's, which fail unless they have their effect."""
+    witness: str = ""
+    """Who confirms built-in faults, which fail unless they have their effect; empty for a file."""
+    awaits_record: bool = False
+    """Whether the first fault waits until there is an acknowledged record to put at risk."""
 
 
 class ScheduledFault(NamedTuple):
@@ -254,8 +257,8 @@ class Faults:
     @property
     def witnesses(self) -> dict[str, str]:
         """Return what, other than the clients' calls, has confirmed the faults with each name."""
-        if self._plan.is_simulated:
-            return dict.fromkeys(self.done, "the demo")
+        if self._plan.witness:
+            return dict.fromkeys(self.done, self._plan.witness)
         found = {}
         # The newest range has this number if every split and merge has happened.
         newest = sum(created * self.done[name] for name, created in NEW_RANGES.items())
@@ -271,6 +274,10 @@ class Faults:
 
     async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
         """Inject the plan's faults one after another, until `stop` is set or an undo fails."""
+        recorder = self._client.recorder
+        while self._plan.awaits_record and not recorder.acknowledged_writes:
+            if recorder.elapsed > FIRST_RECORD_SECONDS or await wait_for_event(stop, 0.1):
+                break
         for number, turn in enumerate(schedule_faults(self._plan, seed)):
             if await wait_for_event(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return

@@ -129,6 +129,8 @@ class LiveResult:
     @property
     def remains(self) -> str:
         """A note on the topic that the run leaves behind in the cluster; empty for a demo."""
+        if self.ran.cluster_folder is not None:
+            return f"the data and the logs of the nodes are left in {self.ran.cluster_folder}"
         left = f"the topic {self.ran.topic} is left behind: no request deletes a topic"
         return "" if self.demo else left
 

@@ -97,6 +97,8 @@ class RunFacts:
     has_fault_plan: bool = False
     allows_repeats: bool = False
     """Whether a reader may get a record again in a later read."""
+    cluster_folder: Path | None = None
+    """The folder of the cluster, if the run has formed its own."""
 
 
 async def detect_generation(node: LiveNode, topic: str) -> Generation:

@@ -139,7 +139,7 @@ class Demo:
         )
         share = seconds / FAULTS / 2
         nodes = [str(each) for each in self.addresses]
-        return FaultPlan(faults, nodes, share, min(share, 2), is_simulated=True)
+        return FaultPlan(faults, nodes, share, min(share, 2), witness="the demo")
 
     def scenario_plan(self) -> FaultPlan:
         """Return the faults that the steps of a scenario may name."""

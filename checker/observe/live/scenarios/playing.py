@@ -361,7 +361,7 @@ class Player:
         await self._run_command(begin())
         if connection is not None:
             await self._until(lambda: _complaint_if_open(connection))
-        elif not (fault.verify or fault.name in NEW_RANGES or self._plan.is_simulated):
+        elif not (fault.verify or fault.name in NEW_RANGES or self._plan.witness):
             self.course.unconfirmed.add(fault.name)
 
     async def _undo(self, step: steps.UndoStep, node: LiveNode) -> None:

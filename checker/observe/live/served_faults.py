@@ -1,0 +1,108 @@
+"""The faults of `conform live --serve`: kills, pauses and wiped disks in a cluster of our own."""
+
+import asyncio
+import sys
+import time
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
+
+from malachi_model.checker.observe.live.fault_commands import (
+    Action,
+    FaultError,
+    FaultPlan,
+    LiveFault,
+)
+from malachi_model.checker.runtime.folders import read_formation
+from malachi_model.checker.runtime.served_cluster import ServedCluster
+from malachi_model.checker.runtime.wire import HostError
+from malachi_model.reference.target.messages import Roll
+
+CLIENT = (
+    sys.executable,
+    "-I",
+    "-S",
+    str(Path(__file__).with_name("examples") / "target_cluster.py"),
+)
+TICK_SECONDS = 0.25
+OPTIONS = (f"--tick-ms={TICK_SECONDS * 1000:.0f}", "--segment-bytes=8192")
+"""The workload is light. These make it meet many rolls, and failovers within short faults."""
+EVERY_SECONDS, LASTS_SECONDS = 1, 1.5
+ALONE_SECONDS = 4 * TICK_SECONDS
+
+
+def fault_plan(cluster: ServedCluster, programs: Collection[str]) -> FaultPlan:
+    """Return the faults for a cluster. Each round hits every node that is a user's program."""
+    formation = read_formation(cluster.root)
+    assert formation is not None
+    nodes = list(formation.roles)
+    brokers = [node for node in nodes if node in formation.brokers]
+
+    def wipe(broker: str) -> None:
+        cluster.wait_until_healed()  # The protocol survives one lost disk at a time.
+        cluster.wipe(broker)
+
+    def fail_over(broker: str) -> None:
+        _fail_over(cluster, broker, [other for other in brokers if other != broker])
+
+    def recover(_node: str) -> None:
+        try:
+            cluster.resume(*nodes)
+            cluster.start(*nodes)
+        except OSError:
+            # The run reports these two causes itself, and there is nothing to undo by hand.
+            if not (cluster.complaints() or cluster.is_interrupted()):
+                raise
+
+    faults = []
+    for name, inject, victims in (
+        ("kill", cluster.kill, nodes),
+        ("pause", cluster.pause, nodes),
+        ("wipe", wipe, brokers),
+        ("failover", fail_over, brokers),
+        ("kill-all", lambda _: cluster.kill(*nodes), ["nodes"]),
+    ):
+        choices = [[node] for node in programs if node in victims] or [victims]
+        faults += [LiveFault(name, _action(inject), _action(recover), nodes=it) for it in choices]
+    return FaultPlan(
+        faults, nodes, EVERY_SECONDS, LASTS_SECONDS, witness="the test itself", awaits_record=True
+    )
+
+
+def _fail_over(cluster: ServedCluster, primary: str, followers: list[str]) -> None:
+    """Let a primary take records that no follower gets, and have its segment sealed without it.
+
+    On one machine, followers are hardly ever behind. A plain kill would therefore not expose a
+    primary that acknowledges or serves a record too early.
+    """
+
+    def leave_alone() -> bool:
+        heads = cluster.heads()
+        if heads and heads[0].primary.broker == primary:
+            cluster.pause(*followers)
+            if cluster.heads() == heads:
+                return True
+            cluster.resume(*followers)
+        elif heads:
+            cluster.request(Roll(heads[0].id.range_id))
+        return False
+
+    cluster.wait_until_healed()
+    # An old segment might be about to be sealed, and would then take no more records.
+    for head in cluster.heads():
+        cluster.request(Roll(head.id.range_id))
+    cluster.wait_until(leave_alone, f"{primary} is a primary")
+    time.sleep(ALONE_SECONDS)
+    cluster.kill(primary, *followers)
+    stranded = set(cluster.heads())
+    cluster.start(*followers)
+    cluster.wait_until(lambda: stranded.isdisjoint(cluster.heads()), "the segment is sealed")
+
+
+def _action(inject: Callable[[str], None]) -> Action:
+    async def act(variables: Mapping[str, str]) -> None:
+        try:
+            await asyncio.to_thread(inject, variables["NODE"])
+        except (OSError, HostError) as error:
+            raise FaultError(str(error)) from None
+
+    return act

@@ -1,0 +1,210 @@
+"""The SQLite storage that real nodes and `conform serve --role` share."""
+
+import json
+import shutil
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.model.network.codecs import BRIEF, field_types
+from malachi_model.checker.model.network.simulator.nodes import Roles, crashed
+from malachi_model.checker.runtime import database
+from malachi_model.checker.runtime.machine import Machine, first_state
+from malachi_model.checker.runtime.storage import Storage, StoredList
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.reference.target import messages as m
+from malachi_model.reference.target.events import Delivery, Start, Tick
+from malachi_model.reference.target.values import Disk, RequestId, Seal, Segment, Settings
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
+
+RELEASED = Path(__file__).parents[1] / "data/storage/written-by-8c3ac871"
+DISK = Disk("b1", 7)
+SETTINGS = Settings((DISK,), replicas=1, segment_max_bytes=2**20)
+HEAD = Segment(SegmentId(RangeId("t", 0), 0), 0, (DISK,), 0)
+RECORDS = tuple(Record(None, b"value %d;" % number) for number in range(600))
+SEALED = replace(HEAD, seal=Seal(len(RECORDS), 0, 0))
+REQUEST = RequestId("p", 1)
+
+
+def opened(folder, role="store"):
+    first = first_state(role, "b1" if role == "store" else "v1", SETTINGS)
+    return closing(Machine(Roles().step, first, Storage(folder, syncs=False)))
+
+
+def tell(machine, *messages):
+    return [it for _, it in machine.run([Delivery("f1", message, 0) for message in messages])]
+
+
+def fill(store):
+    store.run([Start(DISK.id)])
+    tell(store, m.Append(REQUEST, HEAD, RECORDS))
+
+
+def alter(file, old, new):
+    assert old in file.read_bytes()
+    file.write_bytes(file.read_bytes().replace(old, new))
+
+
+def add_segment(vnode):
+    (probe,) = tell(vnode, m.OpenSegment(REQUEST, "t", None, frozenset()))
+    (view,) = tell(vnode, m.Present(DISK, probe.proposal))
+    head = view.topic.logs[HEAD.id.range_id].head
+    tell(vnode, m.RecordSeal(None, head.id, head.start + 1, 1))
+
+
+@pytest.fixture
+def written(monkeypatch):
+    """The size of everything that is given to the database."""
+    sizes = []
+    for name in ("put", "add_chunk"):
+
+        def count(*given, original=getattr(database.Database, name)):  # noqa: B008 - of this turn
+            sizes.append(len(given[-1] or b""))
+            original(*given)
+
+        monkeypatch.setattr(database.Database, name, count)
+    return sizes
+
+
+def test_an_append_writes_only_its_own_records(tmp_path, written):
+    with opened(tmp_path) as store:
+        fill(store)
+        written.clear()
+        tell(store, m.Append(RequestId("p", 2), HEAD, RECORDS[:1]))
+
+    assert 0 < sum(written) < 100
+    with opened(tmp_path) as again:
+        assert again.state == crashed(store.state)
+
+
+def test_a_vnode_writes_only_the_segment_that_has_changed(tmp_path, written):
+    with opened(tmp_path, "vnode") as vnode:
+        tell(vnode, m.Operate(REQUEST, CreateTopic("t", 8), 0))
+        for _ in range(30):
+            written.clear()
+            add_segment(vnode)
+        tell(vnode, m.Expire(HEAD.id, SETTINGS.default_policy.retention))
+
+    assert 0 < sum(written) < 400
+    with opened(tmp_path, "vnode") as again:
+        assert again.state == crashed(vnode.state)
+
+
+def test_a_group_of_steps_has_one_commit_and_a_read_has_none(tmp_path):
+    with opened(tmp_path) as store:
+        store.run([Start(DISK.id)])
+        stored = tell(store, *(m.Append(RequestId(it, 1), HEAD, RECORDS[:1]) for it in "pqr"))
+        tell(store, m.Read(REQUEST, HEAD, 0, 10))
+
+    assert [it.offset for it in stored] == [0, 1, 2]
+    assert int(database.verified((tmp_path / database.COMMITS).read_bytes())) == 2
+
+
+@pytest.mark.parametrize(("start", "count"), [(0, 1), (255, 2), (256, 256), (100, 1000)])
+def test_a_closed_copy_leaves_the_memory_and_is_read_from_the_disk(start, count, tmp_path):
+    with opened(tmp_path) as store:
+        fill(store)
+        tell(store, m.Fence(HEAD))
+        store.run([Tick(0)])
+        served, found = tell(
+            store, m.Read(REQUEST, SEALED, start, count), m.Locate(REQUEST, SEALED)
+        )
+
+    assert isinstance(store.state.copies[HEAD.id].span.records, StoredList)
+    assert served.span.records == RECORDS[start : start + count]
+    assert found == m.Stored(REQUEST, HEAD.id, 0)
+
+
+def test_an_altered_record_marks_its_copy_as_damaged_until_it_is_healed(tmp_path):
+    read = m.Read(REQUEST, SEALED, 0, 1000)
+    with opened(tmp_path) as store:
+        fill(store)
+        (served,) = tell(store, read)
+    alter(tmp_path / "db", b"value 300;", b"value 301;")
+
+    with opened(tmp_path) as store:
+        assert tell(store, read) == []
+    with opened(tmp_path) as store:
+        assert (store.state.disk, store.state.copies[HEAD.id].status) == (DISK, m.Status.DAMAGED)
+        tell(store, m.Tail(SEALED, served.span, "c1"))
+    with opened(tmp_path) as store:
+        assert tell(store, read) == [served]
+
+
+def test_a_store_whose_log_has_lost_a_commit_starts_as_a_new_disk(tmp_path):
+    (tmp_path / "own").mkdir()
+    with opened(tmp_path / "own") as store:
+        fill(store)
+        killed = shutil.copytree(tmp_path / "own", tmp_path / "killed")
+    alter(killed / "db-wal", b"value 300;", b"value 301;")
+
+    with opened(killed) as store:
+        store.run([Start(8)])
+
+    assert (store.state.disk.id, len(store.state.copies)) == (8, 0)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_vnode_with_a_damaged_or_deleted_database_never_starts(is_deleted, tmp_path):
+    with opened(tmp_path, "vnode") as vnode:
+        tell(vnode, m.Operate(REQUEST, CreateTopic("t", 8), 0))
+    alter(tmp_path / "db", b":256", b":257")
+    if is_deleted:
+        (tmp_path / "db").unlink()
+
+    for _ in range(2):
+        with pytest.raises(CommandError, match="damaged"):
+            opened(tmp_path, "vnode")
+
+
+def test_a_folder_in_use_or_of_a_later_format_is_refused_and_kept(tmp_path):
+    with opened(tmp_path) as store:
+        fill(store)
+        with pytest.raises(CommandError, match="another node uses"):
+            opened(tmp_path)
+    with closing(sqlite3.connect(tmp_path / "db")) as connection:
+        connection.execute(f"PRAGMA user_version = {database.FORMAT + 1}")
+
+    with pytest.raises(CommandError, match="upgrade"):
+        opened(tmp_path)
+    assert b"value 300;" in (tmp_path / "db").read_bytes()
+
+
+@pytest.mark.parametrize("role", ["store", "vnode"])
+def test_a_folder_that_the_release_wrote_is_opened_and_converted(role, tmp_path):
+    folder = shutil.copytree(RELEASED / role, tmp_path / role)
+    saved = json.loads((folder / "state").read_bytes()[4:])
+
+    for _ in range(2):
+        with opened(folder, role) as node:
+            types = field_types(type(node.state))
+            assert {
+                it: BRIEF.of(types[it]).encode(getattr(node.state, it)) for it in saved
+            } == saved
+        assert not (folder / "state").exists()
+
+
+@pytest.mark.slow
+def test_a_node_imports_no_search_proof_or_invariant():
+    program = """if True:
+        import importlib, pkgutil, sys
+        from malachi_model.checker import runtime
+        for module in pkgutil.iter_modules(runtime.__path__, f"{runtime.__name__}."):
+            importlib.import_module(module.name)
+        import malachi_model.checker.commands.main, malachi_model.checker.commands.conform.group
+        import malachi_model.checker.commands.conform.serve
+        import malachi_model.checker.commands.tools.serve
+        from malachi_model import connect
+        print(*sys.modules)"""
+    banned = {"search", "prove", "invariants", "laws", "scopes", "defects", "z3", "llvmlite"}
+
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+
+    assert "malachi_model.checker.runtime.node" in imported
+    assert [name for name in imported if banned & {*name.split(".")}] == []
