@@ -8,10 +8,12 @@ from importlib.resources import files
 from types import MappingProxyType
 
 TARGET = "target"
-"""The chapter of the target protocol. The others are about the documented and the repaired one."""
+"""The chapter of the target protocol. The others are about Malachi's protocol."""
+TODAY = "today"
+"""The chapter on how Malachi's code differs from its documented protocol."""
 CHAPTERS = (
     *("ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
-    *("repairs", TARGET),
+    *("repairs", TODAY, TARGET),
 )
 """In reading order; each is the name of a page beside this module."""
 TARGET_PAGES = tuple(

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.model.calls.operations import OPERATIONS
 from malachi_model.checker.model.calls.wire_values import BOOK
-from malachi_model.spec.clauses import TARGET, clauses
+from malachi_model.spec.clauses import TARGET, TODAY, clauses
 
 WIDTH = 95
 
@@ -58,7 +58,9 @@ def measure_coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]
         *("policy none", "policy some"),
     )
     return (
-        SuiteCoverage("clauses", tuple(it.id for it in clauses() if it.chapter != TARGET), cited),
+        SuiteCoverage(
+            "clauses", tuple(it.id for it in clauses() if it.chapter not in {TODAY, TARGET}), cited
+        ),
         SuiteCoverage("functions", tuple(OPERATIONS), ops),
         SuiteCoverage("errors", schema_tags("Refusal"), seen),
         SuiteCoverage("answers of effects", wanted, seen),

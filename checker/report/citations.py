@@ -13,7 +13,7 @@ from malachi_model.checker.support.exits import CommandError
 
 ROOT = Path(__file__).resolve().parents[2]
 """The folder that holds `spec`, `reference` and `checker`: a checkout or the installed package."""
-ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG|REP|TGT)-\d+\b")
+ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG|REP|TDY|TGT)-\d+\b")
 KEEPS = re.compile(r"# Keeps ([^:\n]*)")
 CITED = re.compile(r"\[([A-Z]{3}-\d+(?:, [A-Z]{3}-\d+)*)\]")
 FOLDERS = ("spec", "reference", "checker", "testbed", "tests")

@@ -13,6 +13,7 @@ from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.sampling.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.answer_harm import (
     describe_answer,
@@ -46,7 +47,7 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             harm = _harm_elsewhere_in_the_scope(scope) if scope.script else ""
         if harm:
             return harm
-        if is_edited and (harm := _harm_in_a_random_run()):
+        if is_edited and (harm := _harm_in_a_random_run(scope)):
             return harm
     stake = STAKES.get(severity_of(trace.law.clause))
     guard = f" The rule guards against {stake}." if stake else ""
@@ -79,7 +80,8 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     rules = rule.space.stepper.rules
     player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
     call_model_function(f"going on with the run in {scope.name}", player.play_script)
-    if not (harm := _broken_promise(player, ClusterSampler(rules.repairs).new_violations(player))):
+    sampler = ClusterSampler(parse_name(scope.name).repairs, run.callers)
+    if not (harm := _broken_promise(player, sampler.new_violations(player))):
         return ""
     if player.is_audited:
         act = script_text(player.current.partition(": ")[2])
@@ -89,9 +91,11 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     return f"if the run goes on to step {number}{act}, {harm}."
 
 
-def _harm_in_a_random_run() -> str:
+def _harm_in_a_random_run(scope: Scope) -> str:
     """Describe the first of some random runs that breaks a promise, with its command; or ""."""
     protocols = {"": ClusterSampler(frozenset()), " --repaired": ClusterSampler(frozenset(REPAIRS))}
+    if scope.script and scope.script.callers == "today":
+        protocols = {" --protocol today": ClusterSampler(frozenset(), "today")}
     seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
     for seed, (option, protocol) in product(seeds, protocols.items()):
         player = protocol.play(seed)

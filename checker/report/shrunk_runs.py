@@ -45,7 +45,7 @@ def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | N
 def _shrunk_script(scope: Scope, run: Script, law: str) -> Script | None:
     """Return a small run that breaks `law`; None if `run` itself does not."""
     repairs = parse_name(scope.name).repairs
-    rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs)
+    rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs, run.callers)
     kind = TracedPlayer if law in invariants_of_rules() else Player
     new_player = partial(kind, rules=rules, without=scope.without)
 

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.suite_run import Bench
 from malachi_model.checker.model.calls.calls import CALLS
 from malachi_model.checker.model.cases.case_files import parse
 from malachi_model.spec import replies
-from malachi_model.spec.clauses import TARGET, clauses
+from malachi_model.spec.clauses import TARGET, TODAY, clauses
 from malachi_model.spec.replies import RangeSealed, Refusal
 
 IDS = Path(__file__).parents[1] / "data" / "scenario_ids.txt"
@@ -68,7 +68,9 @@ def test_each_clause_has_a_scenario_or_a_reason_to_have_none() -> None:
     cited = {clause for scenario in shipped_scenarios() for clause in scenario.clauses}
     listed = set(unobserved_clauses())
 
-    assert cited | listed == {clause.id for clause in clauses() if clause.chapter != TARGET}
+    assert cited | listed == {
+        clause.id for clause in clauses() if clause.chapter not in {TODAY, TARGET}
+    }
     assert not cited & listed
 
 

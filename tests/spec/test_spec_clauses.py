@@ -31,6 +31,7 @@ PREFIXES = {
     "refreshing": "RFR",
     "healing": "HEA",
     "reading": "RDG",
+    "today": "TDY",
     "target": "TGT",
 }
 RETIRED = (("ROL", 45),)

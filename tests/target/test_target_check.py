@@ -49,7 +49,11 @@ def reported(capsys, *arguments):
 @pytest.mark.parametrize(
     ("options", "scopes", "runs"),
     [
-        ([], SMALL, {"sampled": 2, "documented_sampled": 2, "target_sampled": 3}),
+        (
+            [],
+            SMALL,
+            {"sampled": 2, "documented_sampled": 2, "today_sampled": 2, "target_sampled": 3},
+        ),
         (["--protocol", "target"], SMALL[2:], {"target_sampled": 3}),
         (["--protocol", "repaired"], SMALL[:1], {"sampled": 2}),
         (["--protocol", "documented"], SMALL[1:2], {"documented_sampled": 2}),

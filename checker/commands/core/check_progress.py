@@ -11,6 +11,7 @@ from malachi_model.checker.commands.core.protocols import (
     DOCUMENTED,
     REPAIRED,
     TARGET,
+    TODAY,
     Protocol,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.expectations import ExpectedSearch
 
 # Typical CPU seconds. They only weigh the tasks against each other, so they may be rough.
-RUN_SECONDS = {DOCUMENTED.name: 0.03, REPAIRED.name: 0.045, TARGET.name: 0.1}
+RUN_SECONDS = {DOCUMENTED.name: 0.03, TODAY.name: 0.07, REPAIRED.name: 0.045, TARGET.name: 0.1}
 RECORD_SECONDS = 0.15
 GENERATED_SCOPE_SECONDS = 0.7
 UNSIZED_SCOPE_SECONDS = 15

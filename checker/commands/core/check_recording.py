@@ -51,7 +51,7 @@ def accept_rules(run: CheckState) -> None:
     assert run.snapshot is not None, "the check is recording"
     passed = [each for each in PROTOCOLS if run.campaigns.has_passed(each)]
     untried = [
-        protocol.name
+        protocol.adjective
         for protocol in PROTOCOLS
         if run.edit and protocol.is_concerned(run.edit) and protocol not in passed
     ]

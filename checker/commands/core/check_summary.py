@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.core.check_report import Searched, names_line, why_undetermined
+from malachi_model.checker.commands.core.protocols import TODAY, protocol_of
 from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.holes import CAUSES, Hole
 from malachi_model.checker.model.scopes.counts import added_harm
@@ -82,6 +83,8 @@ def protocol_lines(
     if holes_causing(breaches := known_violations(others, expected)):
         is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
         which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
+        if {protocol_of(scope) for scope, _ in others} == {TODAY}:
+            which = f"The {TODAY.adjective} protocol"
         yield f"{which} violates invariants, but only because of its known bugs."
         if holes_causing(losses(breaches)):
             yield "Some of these bugs lose acknowledged records, or hide them from consumers."

@@ -10,6 +10,7 @@ from malachi_model.checker.commands.core.protocols import (
     DOCUMENTED,
     REPAIRED,
     TARGET,
+    TODAY,
     Protocol,
     protocol_of,
 )
@@ -18,6 +19,7 @@ from malachi_model.checker.support.wording import counted
 
 LABELS = {
     DOCUMENTED: "documented (Malachi's design)",
+    TODAY: "today (as Malachi is built)",
     REPAIRED: "repaired (with our fixes)",
     TARGET: "target (our redesign)",
 }
@@ -92,8 +94,8 @@ def rows_of(run: CheckState) -> Iterator[Row]:
             result = VIOLATED
         elif result in {KNOWN_BUGS, CLEAN}:
             result = _result_of_other_checks(run, protocol) or result
-        if protocol == DOCUMENTED and result in {KNOWN_BUGS, CLEAN}:
-            result = _with_harm(run, searched, result)
+        if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
+            result = _with_harm(run, protocol, searched, result)
         whole = sum(not (it.stopped_by or it.trace) for _, it in searched)
         guided = run.edit_check.runs if run.edit_check else ()
         guided_runs = sum(it.near.tally.runs for it in guided if it.protocol == protocol)
@@ -113,9 +115,10 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     return None
 
 
-def _with_harm(run: CheckState, searched: Searched, result: str) -> str:
-    """Return the documented protocol's result, which says so if its known bugs lost a record."""
-    if not check_summary.losses(check_summary.known_violations(searched, run.expected)):
+def _with_harm(run: CheckState, protocol: Protocol, searched: Searched, result: str) -> str:
+    """Return a protocol's result, which says so if its known bugs lost a record."""
+    expected = run.expected if protocol.has_expected_searches else None
+    if not check_summary.losses(check_summary.known_violations(searched, expected)):
         return result
     from malachi_model.checker.model.findings.bugs import BUGS  # noqa: PLC0415 - slow to import
 

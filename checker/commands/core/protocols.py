@@ -1,4 +1,4 @@
-"""The three protocols behind one interface, which commands ask instead of telling them apart.
+"""The protocols behind one interface, which commands ask instead of telling them apart.
 
 A method imports what is slow to import, so that a command pays only for what it asks.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.commands.proofs.after_edit import ProofNews
     from malachi_model.checker.model.defects.seeding import Defect
     from malachi_model.checker.model.defects.target.seeding import TargetDefect
-    from malachi_model.checker.model.sampling.campaign import Sampler, Tally
+    from malachi_model.checker.model.sampling.campaign import ClusterSampler, Sampler, Tally
     from malachi_model.checker.model.sampling.near_edit import Watcher
     from malachi_model.checker.report.expectations import ExpectedSearch
     from malachi_model.checker.report.target_defects import TargetResult
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 RUNS = {Level.QUICK: 120, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
-documented one. Further runs find little in rules that have not changed, so the default has few
+documented one and of today's. Further runs find little in unchanged rules, so the default has few
 and leaves the rest to the edit-guided runs: see `bench/default_catches.py`."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
 GUIDED_FACTOR, ENOUGH_GUIDED = 7, 800
-"""After an edit, the documented and the repaired protocol each get so many edit-guided runs for
+"""After an edit, each form of Malachi's protocol gets so many edit-guided runs for
 each fixed run, until they have enough."""
 
 
@@ -55,8 +55,10 @@ class Protocol(ABC):
     seeds_suffix: str = ""
     """The words after a number of seeds that name it, such as ` of the target`."""
     repairs: tuple[str, ...] = ()
+    callers: str = "documented"
+    """Which code calls the frontends of Malachi's protocol, as in `Script`."""
     own_sources: tuple[str, ...] = ()
-    """The folders in which an edit concerns no other protocol."""
+    """The folders and files in which an edit concerns no other protocol."""
     cases_name_their_scope: bool = True
     """Whether a saved case needs a listed scope to be played again."""
     has_expected_searches: bool = False
@@ -75,7 +77,7 @@ class Protocol(ABC):
         others = [scope for scope in scopes if not self.can_search(scope)]
         if others and are_named:
             raise CommandError(
-                f"{others[0].name} is a scope of the {protocol_of(others[0]).name} protocol:"
+                f"{others[0].name} is a scope of the {protocol_of(others[0]).adjective} protocol:"
                 " leave out the option that chooses another"
             )
         return tuple(filter(self.can_search, scopes))
@@ -130,7 +132,7 @@ class Protocol(ABC):
 
 
 class _OfCalls(Protocol):
-    """What the documented protocol and its repaired forms have in common."""
+    """What the documented protocol, today's and the repaired ones have in common."""
 
     def symmetries_of(self, scope: Scope, /) -> list[str]:
         if settings_named(scope.name):  # it has none, and its model is slow to build
@@ -151,28 +153,37 @@ class _OfCalls(Protocol):
     def guided_runs(self, fixed_runs: int) -> int:
         return max(fixed_runs, min(GUIDED_FACTOR * fixed_runs, ENOUGH_GUIDED))
 
-    def sampler(self) -> "Sampler":
+    def sampler(self) -> "ClusterSampler":
         from malachi_model.checker.model.sampling.campaign import ClusterSampler
 
-        return ClusterSampler(frozenset(self.repairs))
+        return ClusterSampler(frozenset(self.repairs), self.callers)
 
     def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
         from malachi_model.checker.commands.core.random_runs import ClusterSampled
 
-        return ClusterSampled(self.adjective, self.options, tally, is_complete, self.repairs)
+        return ClusterSampled(
+            self.adjective, self.options, tally, is_complete, self.repairs, callers=self.callers
+        )
 
     def is_concerned(self, edit: "RuleEdit", /) -> bool:
-        unused = TARGET.own_sources + (() if self.repairs else ("reference/repairs.py",))
+        unused = TARGET.own_sources
+        if self != TODAY:  # it runs some of the repairs too
+            unused += TODAY.own_sources + (() if self.repairs else ("reference/repairs.py",))
         return not all(each.path.startswith(unused) for each in edit.edits)
 
     def watcher(self, edit: "RuleEdit", /) -> "Watcher":
-        from malachi_model.checker.model.sampling.campaign import ClusterSampler
         from malachi_model.checker.model.sampling.cluster_watcher import ClusterWatcher
 
-        return ClusterWatcher(ClusterSampler(frozenset(self.repairs)), edit)
+        return ClusterWatcher(self.sampler(), edit)
 
 
 class _Documented(_OfCalls):
+    def scopes_among(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Also accept a named scope with today's callers, which is a setting of its own scopes."""
+        own = [each for each in scopes if protocol_of(each) != TODAY]
+        chosen = super().scopes_among(own, are_named=are_named)
+        return tuple(scopes) if are_named else chosen
+
     def defects(self) -> "Sequence[Defect]":
         from malachi_model.checker.model.defects.defects import DEFECTS
 
@@ -271,6 +282,15 @@ DOCUMENTED: Protocol = _Documented(
     seeds_suffix=" of the documented protocol",
     has_expected_searches=True,
 )
+TODAY: Protocol = _OfCalls(
+    name="today",
+    adjective="present-day",
+    options=" --protocol today",
+    json_field="today_sampled",
+    seeds_suffix=" of today's Malachi",
+    callers="today",
+    own_sources=("reference/today.py",),
+)
 REPAIRED = protocol_with(REPAIRS)
 TARGET: Protocol = _Target(
     name="target",
@@ -283,13 +303,18 @@ TARGET: Protocol = _Target(
     proves_edits=True,
     counts_races=True,
 )
-PROTOCOLS = (REPAIRED, DOCUMENTED, TARGET)
+PROTOCOLS = (REPAIRED, DOCUMENTED, TODAY, TARGET)
 """All of them, in the order in which a check reports their random runs."""
 
 
 def protocol_of(scope: Scope) -> Protocol:
     """Return the protocol that a scope searches."""
-    return TARGET if scope.is_target else protocol_with(parse_name(scope.name).repairs)
+    if scope.is_target:
+        return TARGET
+    repairs = parse_name(scope.name).repairs
+    if scope.script and scope.script.callers == "today" and not repairs:
+        return TODAY
+    return protocol_with(repairs)
 
 
 def chosen_protocol(name: str | None, repairs: Collection[str] = ()) -> Protocol | None:

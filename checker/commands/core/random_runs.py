@@ -222,13 +222,15 @@ class Sampled(ABC):
         """Return the fields `scope`, `unfired_rules` and any `trace` of `simulate`'s report."""
 
 
+@dataclass(frozen=True)
 class ClusterSampled(Sampled):
-    """The result of random runs of the documented protocol, with any repairs."""
+    """The result of random runs of Malachi's protocol, with any repairs."""
 
     unit = "action"
+    callers: str = "documented"
 
     def _shrunk_scope(self, seed: int) -> Scope:
-        sampler = ClusterSampler(frozenset(self.repairs))
+        sampler = ClusterSampler(frozenset(self.repairs), self.callers)
         run = self.near.shrunk if self.near else sampler.shrink_run(seed)
         # A search judges more invariants than most random runs do, so it can fail before the end.
         if (trace := search(self._scope_of(run).build()).trace) is not None:

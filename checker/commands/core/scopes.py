@@ -21,7 +21,7 @@ MARKS: dict[Level | None, str] = {
 @click.command()
 @click.option(
     "--protocol",
-    type=click.Choice(("documented", "repaired", "target")),
+    type=click.Choice(("documented", "today", "repaired", "target")),
     help="List only the scopes of this protocol.",
 )
 @format_option

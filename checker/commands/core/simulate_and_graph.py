@@ -20,6 +20,7 @@ from malachi_model.checker.commands.core.check_summary import pass_claim
 from malachi_model.checker.commands.core.protocols import (
     DOCUMENTED,
     TARGET,
+    TODAY,
     Protocol,
     chosen_protocol,
     protocol_of,
@@ -109,7 +110,10 @@ from malachi_model.checker.versions import edits
     " many runs liveness was checked. Also show how many messages and records each kind of request"
     " needed.",
 )
-@options.protocol_name_options()
+@options.protocol_name_options(
+    "Choose Malachi's documented protocol (the default), the one that its code follows today, the"
+    " documented one with all of our repairs, or our new design, the target protocol."
+)
 @options.sharing_options()
 @options.format_option
 @METER.running()
@@ -153,6 +157,8 @@ def simulate_command(
     if address is not None or shard:
         raise click.UsageError(f"--scheduler and --shard share random runs: leave out {name}")
     scopes, walks = scopes_named([name]), walks or 100
+    if protocol == TODAY:
+        scopes = TODAY.scopes_among(scopes, are_named=True)
     (scope,) = with_repairs(repairs, scopes, are_named=True) if repairs else scopes
     METER.announce(f"simulating {counted(walks, 'random run')} through {scope.name}")
     METER.expect({scope.name: 1})

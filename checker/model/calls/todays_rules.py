@@ -5,9 +5,10 @@ Today's Malachi follows the documented rules of the mode `raft`, with fixes of i
 
 from collections.abc import Collection
 from dataclasses import replace
+from functools import cache
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
-from malachi_model.checker.model.calls.rules import Changes, Rules, with_changes
+from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, rules_with
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.reference import today
 
 ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
@@ -51,3 +52,9 @@ def with_todays_behaviour(rules: Rules, added: Collection[str] = ()) -> Rules:
     if {"read-horizon", "steady-horizon"}.isdisjoint(added):
         rules = replace(with_changes(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})
     return add_repairs(rules, {*OF_TODAY, *added})
+
+
+@cache
+def rules_for_callers(callers: str, repairs: frozenset[str]) -> Rules:
+    """Return the rules of the mode `raft` for a value of `Script.callers`, with some repairs."""
+    return with_todays_behaviour(RAFT, repairs) if callers == "today" else rules_with(repairs)

@@ -1,6 +1,6 @@
 """The script acts of consumers: each way to read a topic, page by page."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice, product
 from typing import Any
@@ -43,6 +43,8 @@ PAGE = Count(2)
 UNAVAILABLE = Failed("unavailable")
 CONSUMER = "the consumer"
 CONSUMERS = (CONSUMER, "consumer 2")
+WHOLE_HISTORY = "the whole history is read through F"
+EACH_OFFSET = "each offset is read through F"
 WAYS_TO_READ = ("", " a page of 1", " a page of 2", " in pages of 3")
 
 Answers = Iterator[Page | Refusal]
@@ -55,6 +57,11 @@ def _consume_lines(now: Situation) -> Lines:
     yield f"{CONSUMER} reads through F"
     for topic, consumer, how in product(now.either((), now.topics), CONSUMERS, WAYS_TO_READ):
         yield f"{consumer} reads{how}{topic_suffix(topic, 'in')} through F"
+
+
+def _unless_today(offers: Callable[[Situation], Iterable[str]]) -> Callable[[Situation], Lines]:
+    """Return the `offers` of a read that no client of today's Malachi can make."""
+    return lambda now: iter(() if now.setup.is_today else offers(now))
 
 
 def _lines_per_topic(*lines: str, word: str) -> Callable[[Situation], Lines]:
@@ -97,7 +104,7 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
 @act(
     r"the history(?: of (\w))? is read(?: in pages of ([1-9]\d*))? through F",
     "read",
-    _lines_per_topic("the history{} is read through F", word="of"),
+    _unless_today(_lines_per_topic("the history{} is read through F", word="of")),
 )
 def page_history(cluster: Cluster, topic: str | None, budget: str | None) -> None:
     """Read every range and its ancestors page by page, from the start."""
@@ -117,7 +124,7 @@ def page_history(cluster: Cluster, topic: str | None, budget: str | None) -> Non
     _read_topic(cluster, consuming, history_pages)
 
 
-@act("the whole history is read through F", "read")
+@act(WHOLE_HISTORY, "read", _unless_today(lambda _: [WHOLE_HISTORY]))
 def read_history(cluster: Cluster) -> None:
     """Read all records of every range and its ancestors, with one call for each range."""
 
@@ -131,7 +138,7 @@ def read_history(cluster: Cluster) -> None:
     _read_topic(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), whole_history)
 
 
-@act("each offset is read through F", "read")
+@act(EACH_OFFSET, "read", _unless_today(lambda _: [EACH_OFFSET]))
 def read_offsets(cluster: Cluster) -> None:
     """Read each active range's own records by offset, without those of its ancestors."""
 
@@ -154,7 +161,9 @@ def _read_at_lines(now: Situation) -> Lines:
         yield f"{range_name(each.range_id)} is read at {at} in a page of {most} through F"
 
 
-@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F", "read", _read_at_lines)
+@act(
+    rf"{RANGE} is read at (\d+) in a page of (\d+) through F", "read", _unless_today(_read_at_lines)
+)
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))

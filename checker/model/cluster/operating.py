@@ -240,9 +240,11 @@ def _move_lines(now: Situation) -> Lines:
     """Yield the lines that give a head other replicas, or a sealed segment another primary.
 
     This command copies nothing, so no operator takes a replica from a sealed segment with it, or
-    makes a short copy the primary. The callers of today's Malachi never move a head.
+    makes a short copy the primary. In today's Malachi, only failovers and healing send it.
     """
-    for each, one in () if now.setup.is_today else now.heads:
+    if now.setup.is_today:
+        return
+    for each, one in now.heads:
         spare = [broker for broker in now.live if broker not in one.replica_set]
         if spare and one.replica_set[1:]:
             replicas = " ".join((*one.replica_set[:-1], spare[0]))

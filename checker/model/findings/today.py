@@ -97,10 +97,13 @@ def status_of(hole: Hole) -> Status:
     return choose(variants, key=lambda each: each.rank)
 
 
+ABSENT_HOLES = frozenset(each.name for each in CAUSES if not status_of(each).is_in_code)
+"""The holes of the documented protocol that today's Malachi does not have."""
+
+
 def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each named hole that Malachi's code has, with the invariants that it breaks."""
-    in_code = {each.name for each in CAUSES if status_of(each).is_in_code}
     return tuple(
         (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
-        for hole, breaks in holes_with_invariants(in_code.intersection(holes))
+        for hole, breaks in holes_with_invariants(set(holes) - ABSENT_HOLES)
     )

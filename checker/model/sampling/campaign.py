@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
-from malachi_model.checker.model.calls.repairs import rules_with
 from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
@@ -109,19 +109,22 @@ class Tally:
 
 @dataclass(frozen=True)
 class ClusterSampler:
-    """Plays and checks random runs of the documented protocol, with a set of repairs."""
+    """Plays and checks random runs of Malachi's protocol, with a set of repairs."""
 
     repairs: frozenset[str]
+    callers: str = "documented"
+    """As in `Script`. With `today`, the repairs are those beyond Malachi's own."""
 
     @cached_property
     def tolerance(self) -> Tolerance:
         """The known bugs that the repairs leave, with the invariants that each may violate."""
-        return tolerance_for([each.name for each in open_holes(self.repairs)], self.rules)
+        holes = [each.name for each in open_holes(self.rules.repairs)]
+        return tolerance_for(holes, self.rules, is_today=self.callers == "today")
 
     @property
     def rules(self) -> Rules:
         """The reference's functions, with the repairs."""
-        return rules_with(self.repairs)
+        return rules_for_callers(self.callers, self.repairs)
 
     def new_player(self, seed: int, script: Script) -> Player:
         """Return the player for a seed's run.
@@ -129,6 +132,10 @@ class ClusterSampler:
         A `TracedPlayer` also checks the invariants of single rules. It is half as fast, so only the
         seeds that are multiples of `TRACED` get one.
         """
+        if self.callers == "today" and script.callers != "today":
+            # Only a leader's own node serves its range, so each drawn broker gets a frontend.
+            nodes = max(script.frontends, script.brokers)
+            script = replace(script, callers=self.callers, frontends=nodes)
         return (Player if seed % TRACED else TracedPlayer)(script, self.rules)
 
     def play(self, seed: int) -> Player:
@@ -176,7 +183,7 @@ class ClusterSampler:
 
     def sample(self, seeds: range, deadline: float | None) -> "Sample":
         """Return the request to play some seeds."""
-        return Sample(self.repairs, seeds, deadline)
+        return Sample(self.repairs, seeds, deadline, callers=self.callers)
 
     def shrink_run(self, seed: int) -> Script:
         """Return a short script that breaks one of the invariants that a seed's run breaks."""
@@ -256,6 +263,7 @@ class Sample:
     """The protocol, if it is not the documented one with `repairs`."""
     has_both_sorts: bool = False
     """Whether some seeds of Malachi's protocol give way to swarm seeds, as in `check`."""
+    callers: str = "documented"
 
     def __str__(self) -> str:
         return f"the random runs of seeds {self.seeds[0]} to {self.seeds[-1]}"
@@ -263,7 +271,7 @@ class Sample:
     @property
     def sampler(self) -> Sampler:
         """What plays the seeds."""
-        return self.target or ClusterSampler(self.repairs)
+        return self.target or ClusterSampler(self.repairs, self.callers)
 
     def played_seeds(self) -> list[int]:
         """Return the seeds whose runs it plays, in order."""

@@ -12,7 +12,7 @@ compared.
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls import repairs, rules
+from malachi_model.checker.model.calls import repairs, rules, todays_rules
 from malachi_model.checker.model.cluster import cluster, leading
 from malachi_model.checker.model.cluster.state import Setup, Task
 from malachi_model.checker.model.promises.facts import Fact
@@ -22,7 +22,7 @@ from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.spec.values import replace
 
 OF_TASKS = sorted({function.__module__ for function in cluster.TASKS.values()})
-COPIED = (*OF_TASKS, cluster.__name__, leading.__name__, repairs.__name__, rules.__name__)
+COPIED = (*OF_TASKS, *(each.__name__ for each in (cluster, leading, repairs, rules, todays_rules)))
 """The modules through which a step calls the reference."""
 
 
@@ -40,12 +40,14 @@ class Result(NamedTuple):
 class ClusterCopy:
     """The cluster model, loaded so that it calls one copy of the rules."""
 
-    def __init__(self, copy: RuleCopy, repair_names: frozenset[str]) -> None:
+    def __init__(
+        self, copy: RuleCopy, repair_names: frozenset[str], callers: str = "documented"
+    ) -> None:
         self._copy = copy
         self._error = ""
         try:
             modules = copy.load_callers(COPIED)
-            self._rules = modules[repairs.__name__].rules_with(repair_names)
+            self._rules = modules[todays_rules.__name__].rules_for_callers(callers, repair_names)
             base = modules[cluster.__name__].Cluster
         except Exception as error:  # noqa: BLE001 - such as an act that needs a rule which is newer
             self._error = _text_of(error)

@@ -1,4 +1,4 @@
-"""Plays the edit-guided runs of the documented and the repaired protocol.
+"""Plays the edit-guided runs of Malachi's protocol: documented, today's or repaired.
 
 `near_edit` chooses each run, a `Trial`, and needs to know at which of its steps the edit mattered.
 So the run is first played and checked like any other. Then each step is run again, from the same
@@ -72,8 +72,8 @@ class ClusterWatcher:
 
     def __init__(self, sampler: ClusterSampler, edit: RuleEdit) -> None:
         self._sampler, self._edit = sampler, edit
-        self._current = ClusterCopy(edit.current, sampler.repairs)
-        self._recorded = ClusterCopy(edit.recorded, sampler.repairs)
+        self._current = ClusterCopy(edit.current, sampler.repairs, sampler.callers)
+        self._recorded = ClusterCopy(edit.recorded, sampler.repairs, sampler.callers)
         self._numbers = edit.numbers()
         self._known_holes = {hole.name for hole in open_holes(sampler.repairs)}
         self._has_hidden_effects = bool(edit.declarations())

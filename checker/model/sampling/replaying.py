@@ -18,9 +18,8 @@ from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.repairs import rules_with
-from malachi_model.checker.model.calls.rules import RAFT, Rules
-from malachi_model.checker.model.calls.todays_rules import OF_TODAY, with_todays_behaviour
+from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.calls.todays_rules import OF_TODAY, rules_for_callers
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.sampling.player import Player
@@ -48,8 +47,7 @@ class Replay(NamedTuple):
 
     def play(self) -> Player:
         """Play the run on the rules that this process has imported."""
-        is_today = self.script.callers == "today"
-        rules = with_todays_behaviour(RAFT, self.repairs) if is_today else rules_with(self.repairs)
+        rules = rules_for_callers(self.script.callers, self.repairs)
         return (TracedPlayer if self.is_traced else Player)(self.script, rules).play_script()
 
 

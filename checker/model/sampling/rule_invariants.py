@@ -19,6 +19,7 @@ from malachi_model.checker.model.cluster.ordered import RuleVerdicts
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.cluster.state import POLICIES, Task
 from malachi_model.checker.model.findings.holes import open_holes
+from malachi_model.checker.model.findings.today import ABSENT_HOLES
 from malachi_model.checker.model.invariants.bindings import Test, all_invariants
 from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.run_judge import RunJudge, invariants_of_rules
@@ -67,6 +68,8 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
     "write-back": ("a_fence_answers_where_the_log_ends",),
 }
 """For each repair, the invariants that describe what it changes. Its own take their place."""
+REPLACED_TODAY = ("a_failover_puts_the_holder_first",)
+"""[TDY-16] It expects the seal and the new primary in one call, and today's Malachi makes two."""
 OF_LISTED_COPIES = (
     "no_copy_goes_that_the_control_plane_names",
     "a_sealed_length_is_what_closing_answered",
@@ -75,9 +78,10 @@ OF_LISTED_COPIES = (
 
 
 @cache
-def laws_in_force(repairs: frozenset[str]) -> frozenset[str]:
+def laws_in_force(repairs: frozenset[str], callers: str = "documented") -> frozenset[str]:
     """Return the names of the documented rules' invariants that these repairs do not replace."""
-    return invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
+    kept = invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
+    return kept.difference(REPLACED_TODAY) if callers == "today" else kept
 
 
 def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
@@ -138,11 +142,11 @@ class TracedPlayer(Player, Traced):
     ) -> None:
         super().__init__(script, rules, without)
         self._unexcused = unexcused
-        self._forbidden = forbidden
+        self._forbidden = forbidden | ABSENT_HOLES if self.setup.is_today else forbidden
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
         # The judge skips invariants that it has seen violated, so this turns off the replaced ones.
-        in_force = laws_in_force(rules.repairs)
+        in_force = laws_in_force(rules.repairs, script.callers)
         self._judge.broken |= {
             invariant for name, invariant in all_invariants().items() if name not in in_force
         }

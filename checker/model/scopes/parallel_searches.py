@@ -130,7 +130,13 @@ class Searches(ExitStack):
 
     def _cached_tally(self, sample: "Sample") -> "Tally | None":
         """Return a sample's cached tally or None, and keep its cache key for a later write."""
-        described = type(sample).play, sample.repairs, sample.target, repr(sample.played_seeds())
+        described = (
+            type(sample).play,
+            sample.repairs,
+            sample.callers,
+            sample.target,
+            repr(sample.played_seeds()),
+        )
         stored: Tally | None = self._cached_result(sample, described)
         if stored is not None:
             self.cached_samples.add(sample)

@@ -126,7 +126,8 @@ def fallback_clauses(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -
         dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))
         for made in (old, new)
     )
-    repairs = tuple(each for each in before | after if (each in before) != (each in after))
+    differing = (each for each in before | after if (each in before) != (each in after))
+    repairs = tuple(each for each in differing if each.startswith("REP-"))
     return repairs or next((x.clauses for made in (old, new) for x in made[::-1] if x.clauses), ())
 
 

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED
+from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, REPAIRED, TODAY
 from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.sampling.arguments import draw_positions, draw_start_near
@@ -109,10 +109,10 @@ def test_a_refactoring_is_not_blamed_for_an_unlisted_harm_of_a_hole(refactoring,
     assert not watcher.watch(harmed).is_broken
 
 
-def test_an_edit_of_a_repair_concerns_the_repaired_protocol_alone():
+def test_an_edit_of_a_repair_does_not_concern_the_documented_protocol():
     edit = edit_from("repairs.py", "never_back(view, request) != request", "False")
 
-    assert [each for each in PROTOCOLS if each.is_concerned(edit)] == [REPAIRED]
+    assert [each for each in PROTOCOLS if each.is_concerned(edit)] == [REPAIRED, TODAY]
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -75,6 +75,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
             assert search(scope_named(fewer).build()).verdict == "holds"
         assert Sample(frozenset(REPAIRS), SEEDS).play().failing is None
+        assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
 
 
 @pytest.mark.long
@@ -84,6 +85,7 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):
         repaired = Sample(frozenset(REPAIRS), SEEDS).play()
         documented = Sample(frozenset(), SEEDS).play()
+        assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
         for repairs, names, faults in RARE_MIXES:
             mix = {"acts": [ACTS[it] for it in names], "faults": faults, "fault_rate": 0.5}
             mix["troubled"] = {ACTS[names[0]].kind}

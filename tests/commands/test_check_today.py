@@ -1,0 +1,55 @@
+"""The row of today's Malachi in `check`: what it runs, what it tolerates, and what it catches."""
+
+import json
+
+import pytest
+
+from malachi_model.checker.commands.core.protocols import DOCUMENTED, TODAY
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.sampling.shrinking import script_of
+from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import patched
+
+MISTAKES = sorted((ROOT / "tests/data/todays_mistakes").glob("*.patch"))
+
+
+def test_a_random_run_has_todays_callers_and_a_frontend_on_each_node():
+    script = script_of(TODAY.sampler().sample(range(1), None).sampler.play(1))
+
+    assert script.callers == "today"
+    assert script.frontends >= script.brokers
+
+
+def test_a_bug_that_malachi_has_fixed_excuses_nothing():
+    documented, today = ({*dict(each.sampler().tolerance.holes)} for each in (DOCUMENTED, TODAY))
+
+    assert {"dead-replica", "moved-head", "older-read"} <= documented - today
+    assert {"expired-range", "low-horizon"} <= today
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("check client-today-failover --protocol today", Exit.OK),
+        ("check client-low-horizon:callers=today --protocol documented", Exit.OK),
+        ("check client-retry --protocol today", Exit.USAGE),
+        ("simulate client-retry --protocol today", Exit.USAGE),
+        ("check --protocol today --repaired", Exit.USAGE),
+        ("prove --protocol today", Exit.USAGE),
+    ],
+)
+def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, code):
+    assert run(command.split()) == code
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("foreign-append")
+@pytest.mark.parametrize("patch", MISTAKES, ids=lambda patch: patch.stem)
+def test_a_mistake_in_todays_rules_is_broken(tmp_path, patch):
+    copy = Checkout(tmp_path)
+
+    with patched(copy, patch):
+        done = copy.run("check", "-x", "--protocol", "today", "--format", "json")
+
+    assert (done.returncode, json.loads(done.stdout)["edit"]["outcome"]) == (Exit.BROKEN, "broken")

@@ -1,0 +1,185 @@
+"""The rules of today's Malachi, on the states that short runs leave."""
+
+import pytest
+
+from malachi_model.checker.model.calls.rules import RAFT
+from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
+from malachi_model.checker.model.cluster.ordered import RunStep
+from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.player import Player
+from malachi_model.reference import calling, ranges, reading, refreshing, repairs, rolling, today
+from malachi_model.spec.commands import CommitOffset, DeleteSegment, ReplaceSegmentReplicas
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Failed, NoSuchSegment, Ok
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import START, Cursor, RangeId, SegmentId
+
+R0 = RangeId("t", 0)
+S0, S1 = SegmentId(R0, 0), SegmentId(R0, 1)
+WRITE = "f1 produces a0 b0 at once"
+
+
+def after(*lines, **settings):
+    """Return a cluster of today's Malachi in which these acts have begun."""
+    player = Player(Script(callers="today", **settings), with_todays_behaviour(RAFT))
+    for number, line in enumerate(lines, 1):
+        player.play(RunStep(number, line))
+    return player
+
+
+def test_a_node_that_redirects_a_producer_has_reserved_nothing():
+    """[TDY-1]"""
+    asked = after("f2 produces a0 at once", roll_at=1).frontend("f2")
+
+    assert (asked.offsets[R0], asked.heads[R0].bytes, len(asked.rolling)) == (0, 0, 0)
+
+
+def test_the_leader_acknowledges_what_another_node_was_asked_to_write():
+    """[TDY-2]"""
+    cluster = after("f2 produces a0 at once")
+
+    assert [cluster.frontend(name).durable.get(R0) for name in ("f1", "f2")] == [1, None]
+
+
+def test_a_node_serves_a_range_unless_it_knows_another_leader():
+    """[TDY-3]"""
+    assert today.serving_node(after(WRITE).frontend("f2"), "b2", R0) == "b2"
+    assert today.serving_node(after(WRITE, "f2 refreshes at once").frontend("f2"), "b2", R0) == "b1"
+
+
+def test_only_a_cursor_past_a_known_end_is_refused():
+    """[TDY-4]"""
+    front = after(WRITE).frontend("f1")
+
+    assert today.is_beyond_the_end(front, R0, Cursor(0, 3))
+    assert not today.is_beyond_the_end(front, R0, Cursor(0, 2))
+    assert not today.is_beyond_the_end(front, R0, START)
+    assert not today.is_beyond_the_end(replace(front, unrecovered={R0}), R0, Cursor(0, 3))
+
+
+def test_a_consumer_gets_no_record_at_or_above_the_mark():
+    """[TDY-5]"""
+    cluster = after(WRITE)
+    front = replace(cluster.frontend("f1"), durable=Map({R0: 1}))
+
+    def serve(broker, segment_id, offset, most):
+        return RAFT.serve(cluster.copies(segment_id), (), broker, offset, most)
+
+    page = today.consume_to_the_horizon(reading.read_consume, front, R0, START, 5, serve)
+
+    assert [record.offset for record in page.records] == [0]
+    assert len(cluster.rules.read(front, R0, 0, 5, serve).records) == 2
+
+
+@pytest.mark.parametrize("end", [1, 3])
+def test_a_sealed_end_becomes_the_mark_even_if_it_is_lower(end):
+    """[TDY-6]"""
+    front = after(WRITE).frontend("f1")
+
+    sealed = today.copy_counters_to_durable(rolling.forget_sealed, front, R0, S0, end)
+
+    assert (front.durable[R0], sealed.durable[R0]) == (2, end)
+
+
+def test_a_new_view_is_installed_before_the_ends_are_known():
+    """[TDY-7]"""
+    cluster = after(WRITE, "f2 refreshes")
+    cluster.play(RunStep(2))
+
+    assert S0 in ranges.metadata(cluster.frontend("f2")).segments
+    assert R0 not in cluster.frontend("f2").offsets
+
+
+@pytest.mark.parametrize("line", ["f1 refreshes", "f1 recovers"])
+def test_a_task_is_skipped_while_another_of_its_kind_runs(line):
+    """[TDY-8]"""
+    assert len(after(line, line).messages) == 1
+
+
+def test_a_cached_head_takes_the_listed_replicas():
+    """[TDY-9]"""
+    front = after(WRITE).frontend("f1")
+    stale = replace(front, heads=Map({R0: replace(front.heads[R0], replica_set=("b9",))}))
+
+    assert today.update_heads_from_view(refreshing.drop_stale_active_segments, stale) == front
+
+
+@pytest.mark.parametrize(("length", "recovered"), [(1, 0), (None, None)])
+def test_an_empty_segment_hides_the_next_one_unless_that_is_active(length, recovered):
+    """[TDY-10]"""
+    metadata = ranges.metadata(after(WRITE).frontend("f1"))
+    head = metadata.segments[S0]
+    listed = Map({S0: replace(head, length=0), S1: replace(head, length=length)})
+
+    found = today.first_at_last_start(calling.last_segments, replace(metadata, segments=listed))
+
+    assert [(segment_id, segment.length) for segment_id, segment in found] == [(S1, recovered)]
+
+
+def test_only_a_leader_without_a_mark_asks_the_replicas():
+    """[TDY-11]"""
+    marked = after(WRITE).frontend("f1")
+    unmarked = replace(marked, durable=Map())
+
+    assert [*dict(today.heads_to_measure(unmarked, "b1"))] == [S0]
+    assert today.heads_to_measure(unmarked, "b2") == today.heads_to_measure(marked, "b1") == ()
+
+
+@pytest.mark.parametrize(("ends", "mark"), [((7, 2, 5), 5), ((7, 2), 2), ((7,), None)])
+def test_the_mark_of_three_replicas_is_the_second_highest_answer(ends, mark):
+    """[TDY-12]"""
+    head = ranges.metadata(after(WRITE, brokers=3, replicas=3).frontend("f1")).segments[S0]
+
+    assert today.majority_end(head, dict(zip(head.replica_set, ends, strict=False))) == mark
+
+
+def test_a_range_waits_until_its_end_and_its_mark_are_known():
+    """[TDY-13]"""
+    cluster = after(WRITE)
+    wait, marked = cluster.rules.seed_unrecovered_range, cluster.frontend("f1")
+    unmarked = replace(marked, durable=Map())
+
+    waiting = today.recover_mark(wait, unmarked, R0, None)
+
+    assert R0 in waiting.unrecovered
+    assert today.recover_mark(wait, waiting, R0, 2) == waiting
+    assert today.recover_mark(wait, unmarked, R0, 2) == marked
+    assert today.recover_mark(wait, marked, R0, 1) == marked
+
+
+@pytest.mark.parametrize(
+    ("command", "reply", "view"),
+    [
+        (CommitOffset("g", "t", Map()), Ok(), "applied"),
+        (CommitOffset("g", "t", Map()), repairs.GOES_BACK, "held"),
+        (ReplaceSegmentReplicas(S0, ("b1",), ("b2",), 0), repairs.SET_CHANGED, "held"),
+        (DeleteSegment(S0), NoSuchSegment(), "applied"),
+    ],
+)
+def test_only_two_kinds_of_refused_commands_leave_the_view_alone(command, reply, view):
+    """[TDY-14]"""
+    assert today.keep_view_if_refused(lambda *_: "applied", "new", "held", command, reply) == view
+
+
+def test_a_split_ends_in_the_step_in_which_it_begins():
+    """[TDY-15]"""
+    assert len(ranges.active_range_ids(after(WRITE, "f1 splits r0").frontend("f1"), "t")) == 2
+
+
+def test_a_failover_goes_on_after_a_refusal_and_stops_without_an_answer():
+    """[TDY-16]"""
+    replies = {"a": Ok(), "b": NoSuchSegment(), "c": Failed("timeout"), "d": Ok()}
+
+    def send(sent, commands, _command_fun):
+        return sent + commands, replies[commands[0]]
+
+    assert today.send_failover(send, (), tuple(replies), None) == ("a", "b", "c")
+
+
+@pytest.mark.parametrize(("vnodes", "is_listed"), [(1, True), (2, False)])
+def test_only_with_several_vnodes_a_frontend_rolls_a_head_that_it_lacks(vnodes, is_listed):
+    """[TDY-17]"""
+    front = after(WRITE, "f2 sweeps", vnodes=vnodes).frontend("f2")
+
+    assert R0 in front.rolling
+    assert (S0 in ranges.metadata(front).segments) == is_listed
