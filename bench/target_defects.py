@@ -16,7 +16,7 @@ from typing import Any
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.defects.target.seeding import TargetDefect
 from malachi_model.checker.model.network.playing.role_errors import StepFunction
-from malachi_model.checker.model.network.random.random_runs import play_seed
+from malachi_model.checker.model.network.random.swarm_runs import play_sampled_seed
 from malachi_model.checker.model.network.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
@@ -25,7 +25,7 @@ from malachi_model.checker.support.errors import ModelError
 def defects_that_differ(seed: int, defects: Sequence[TargetDefect]) -> list[TargetDefect]:
     """Return the defects whose role differs from the true one in some step of a seed's run."""
     roles, found = watching(defects)
-    assert not play_seed(seed, roles).broken, f"the true roles fail in the run of seed {seed}"
+    assert not play_sampled_seed(seed, roles).broken, f"the true roles fail with seed {seed}"
     return found
 
 
@@ -58,7 +58,7 @@ def rows(defects: Sequence[TargetDefect], seeds: range) -> Iterator[str]:
             for defect in defects_that_differ(seed, left):
                 differing[defect.name] += 1
                 try:
-                    outcome = ", ".join(sorted(play_seed(seed, defect.roles).broken))
+                    outcome = ", ".join(sorted(play_sampled_seed(seed, defect.roles).broken))
                 except ModelError as error:
                     outcome = f"an error: {error}"
                 if outcome:

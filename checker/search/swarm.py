@@ -15,8 +15,10 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import sqrt
-from random import Random
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from random import Random  # the cache of verdicts could not follow it
 
 Option = TypeVar("Option")
 
@@ -25,6 +27,8 @@ Preferences = tuple[tuple[str, float], ...]
 
 STRONGEST_PREFERENCE = 16
 """The factor of a kind without which some edited code never runs. Most runs then have that kind."""
+INVOLVED_PREFERENCE = 2 * STRONGEST_PREFERENCE
+"""A kind that the edited code itself deals with comes before those that only lead there."""
 STANDARD_ERRORS = 2
 """A kind is preferred only as far as its effect exceeds so many standard errors of chance."""
 
@@ -51,7 +55,7 @@ class Setting:
     """The share of the runs that have one of the other values, if no kind needs that."""
 
 
-def draw_weighted(dice: Random, weights: Mapping[Option, float]) -> Option:
+def draw_weighted(dice: "Random", weights: Mapping[Option, float]) -> Option:
     """Draw one key of a table, with a probability in proportion to its weight."""
     point = dice.random() * sum(weights.values())
     *earlier, last = weights
@@ -63,7 +67,7 @@ def draw_weighted(dice: Random, weights: Mapping[Option, float]) -> Option:
 
 
 def draw_kinds(
-    dice: Random, table: Sequence[Kind], count: int, preferences: Preferences = ()
+    dice: "Random", table: Sequence[Kind], count: int, preferences: Preferences = ()
 ) -> tuple[str, ...]:
     """Draw `count` different kinds. Return their names and those of all that they need, sorted."""
     factors = dict(preferences)
@@ -89,7 +93,7 @@ def with_prerequisites(table: Sequence[Kind], names: Iterable[str]) -> tuple[str
 
 
 def draw_settings(
-    dice: Random,
+    dice: "Random",
     table: Sequence[Setting],
     needed: Collection[str] = (),
     preferences: Preferences = (),
@@ -124,6 +128,11 @@ class Affinities:
         self._runs_with: Counter[str] = Counter()
         self._runs_showing: Counter[Hashable] = Counter()
         self._together: Counter[tuple[str, Hashable]] = Counter()
+        self._involved: set[str] = set()
+
+    def note_involved(self, names: Iterable[str]) -> None:
+        """Prefer kinds that need no statistics, such as a message that edited code has handled."""
+        self._involved.update(names)
 
     def note(self, names: Iterable[str], signs: Iterable[Hashable]) -> None:
         """Count a run that had these kinds and varied settings, and showed these signs."""
@@ -135,7 +144,7 @@ class Affinities:
 
     def preferences(self) -> Preferences:
         """Return the factors for the next runs. Each is that of the sign that needs it most."""
-        factors: dict[str, float] = {}
+        factors: dict[str, float] = dict.fromkeys(self._involved, INVOLVED_PREFERENCE)
         for name, sign in self._together:
             factor = 1 + (STRONGEST_PREFERENCE - 1) * self._need(name, sign)
             if factor > factors.get(name, 1):

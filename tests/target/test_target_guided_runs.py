@@ -167,6 +167,8 @@ def test_a_scripted_run_demands_no_more_than_the_revision_promises():
     [
         "design_changes/harmful-capped-read",
         "design_changes/harmful-seal-without-fence",
+        "design_changes/harmful-health-by-value",
+        "design_changes/harmful-youngest-ancestors",
         "blind_changes/harmful-keep-closings",
         "blind_changes/harmful-short-part-ids",
     ],

@@ -9,6 +9,7 @@ from malachi_model.checker.model.defects.target.catalogue import target_defect_n
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.races import RACES
 from malachi_model.checker.model.network.random.random_runs import draw_run, play_seed
+from malachi_model.checker.model.network.random.swarm_runs import play_sampled_seed
 from malachi_model.checker.model.network.simulator.nodes import roles_in
 from malachi_model.checker.model.network.simulator.revisions import FIRST, has_class
 from malachi_model.checker.model.scopes.scope_types import Level
@@ -93,11 +94,11 @@ def test_some_runs_take_each_disk_by_a_yes_of_health():
 def test_the_default_runs_find_a_fault_of_revision_1(name):
     roles = target_defect_named(name).roles
 
-    assert any(play_seed(seed, roles).broken for seed in DEFAULT_SEEDS)
+    assert any(play_sampled_seed(seed, roles).broken for seed in DEFAULT_SEEDS)
 
 
 @pytest.mark.long
-def test_the_runs_of_the_default_check_reach_each_branch_that_is_not_listed(tmp_path):
+def test_the_mixed_runs_reach_each_branch_that_is_not_listed(tmp_path):
     with all_branches_reached(tmp_path / "report.json", LISTED["target"], "reference/target"):
         for seed in DEFAULT_SEEDS:
             assert play_seed(seed).player.breaches == []

@@ -238,10 +238,6 @@ class _Target(Protocol):
 
         return TargetWatcher(edit, TARGET_SAMPLER.roles)
 
-    def guided_runs(self, fixed_runs: int) -> int:
-        # Several short follow-ups count as one run here, so it plays about twice as many.
-        return -(-fixed_runs * 3 // 4)
-
     def defects(self) -> "Sequence[TargetDefect]":
         from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
 

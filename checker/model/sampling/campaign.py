@@ -22,7 +22,8 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import open_holes
 from malachi_model.checker.model.invariants.known_findings import Tolerance
 from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.network.random.random_runs import Run, play_seed, shrink
+from malachi_model.checker.model.network.random.random_runs import Run, shrink
+from malachi_model.checker.model.network.random.swarm_runs import play_sampled_seed
 from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.costs import Costs, costs_of
 from malachi_model.checker.model.network.simulator.nodes import Roles
@@ -228,7 +229,7 @@ class TargetSampler:
 
     def count_run(self, seed: int, tally: Tally) -> None:
         """Play a seed's run, and add it to a tally. Raises ModelError if a role misbehaves."""
-        run = play_seed(seed, self.roles)
+        run = play_sampled_seed(seed, self.roles)
         tally.runs += 1
         tally.acts += sum(isinstance(played.action, Ask) for played in run.player.played)
         tally.steps += len(run.player.played)
@@ -244,7 +245,7 @@ class TargetSampler:
 
     def shrink_run(self, seed: int) -> Run:
         """Return a short run that breaks one of the invariants that a seed's run breaks."""
-        return shrink(play_seed(seed, self.roles))
+        return shrink(play_sampled_seed(seed, self.roles))
 
 
 Sampler = ClusterSampler | TargetSampler

@@ -28,7 +28,13 @@ from malachi_model.checker.model.sampling.cluster_copies import ClusterCopy, Res
 from malachi_model.checker.model.sampling.dice import Dice
 from malachi_model.checker.model.sampling.drawing import Drawer
 from malachi_model.checker.model.sampling.mixes import draw_cluster
-from malachi_model.checker.model.sampling.near_edit import Difference, Observation, Place, Trial
+from malachi_model.checker.model.sampling.near_edit import (
+    FRESH,
+    Difference,
+    Observation,
+    Place,
+    Trial,
+)
 from malachi_model.checker.model.sampling.player import Begun, Player, play_as
 from malachi_model.checker.model.sampling.swarm_runs import SwarmRunner
 from malachi_model.checker.model.sampling.swarm_table import Swarm, draw_swarm, yields_to_swarm
@@ -68,6 +74,7 @@ class ClusterWatcher:
 
     # Only the target protocol has these two kinds of trials.
     arranged_runs = 0
+    fresh_share = FRESH
     follow_ups = 0
 
     def __init__(self, sampler: ClusterSampler, edit: RuleEdit) -> None:

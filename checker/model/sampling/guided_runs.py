@@ -32,14 +32,18 @@ from malachi_model.checker.model.network.random.random_runs import (
     drawer_of,
     play_script_on,
 )
-from malachi_model.checker.model.network.simulator.actions import Action, Ask
+from malachi_model.checker.model.network.random.swarm_runs import SwarmRun
+from malachi_model.checker.model.network.random.swarm_table import draw_swarm
+from malachi_model.checker.model.network.simulator.actions import Action, Ask, Deliver
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.sampling.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.sampling.edit_sizes import SizedContents, Sizes
-from malachi_model.checker.model.sampling.follow_ups import FollowUp
+from malachi_model.checker.model.sampling.follow_ups import FollowUp, operation_of_last_step
 from malachi_model.checker.model.sampling.near_edit import Trial
 
 # Each value has beside it what it balances, but the exact numbers are guesses.
+MIXED_EVERY = 4  # the other new seeds give swarm runs, whose kinds can be aimed at the edit
+RACED = 0.3  # of the long continuations; the others try everything else after the edited step
 SAME_FOCUS = 0.67  # the requests and faults that have led to the edit are likely to meet its effect
 ROOMY_SEGMENTS = 0.3  # the other runs keep their short segments, which are sealed more often
 REQUESTS_BACK = (1, 1, 2, 3, 4)  # after a longer rewind, a run seldom meets the edit again
@@ -54,6 +58,8 @@ class GuidedRun(NamedTuple):
     script: Sequence[Action | Serve]
     shared: int = 0
     """How many of its first steps a follow-up shares with the others of its series."""
+    features: tuple[str, ...] = ()
+    """What a swarm run has drawn. Later runs prefer what has led to edited code."""
 
 
 class GuidedRuns:
@@ -67,9 +73,11 @@ class GuidedRuns:
         """Play the runs of a trial, up to the first that violates an invariant."""
         # Without a turn, a trial starts from nothing and replays no earlier run.
         if not trial.turns:
-            if trial.arranged is None:
+            if trial.arranged is not None:
+                return [self._play_arranged(arrangements()[trial.arranged], roles)]
+            if trial.seed % MIXED_EVERY == 0:
                 return [self._play_seed(trial.seed, roles)]
-            return [self._play_arranged(arrangements()[trial.arranged], roles)]
+            return [self._play_swarm(trial, roles)]
         turn = trial.turns[-1]
         layout, history = _unpacked(trial.history)
         actions = [*history[: turn.at], *turn.lead]
@@ -81,11 +89,13 @@ class GuidedRuns:
         if trial.follow_ups:
             return list(self._follow_up(trial, dice, player, actions[:shared], actions[shared:]))
         player.checks_every_message = dice.chance(EVERY_MESSAGE_CHECKED)
+        if actions and isinstance(last := actions[-1], Deliver) and dice.chance(RACED):
+            return [_race_again(player, actions, last.id.kind, dice)]
         run = go_on(player, actions, dice, self._draw_mix(trial, dice, layout))
         return [GuidedRun(player, run.script)]
 
     def _play_seed(self, seed: int, roles: Roles) -> GuidedRun:
-        """Play the random run of a new seed, with sizes around the numbers in the edit."""
+        """Play the mixed run of a new seed, with sizes around the numbers in the edit."""
         dice, layout, mix = draw_run(seed)
         if dice.chance(ROOMY_SEGMENTS):
             layout = Sizes(self._numbers, layout).roomy(layout)
@@ -95,6 +105,17 @@ class GuidedRuns:
         with playing(player, f"the edit-guided run of seed {seed}"):
             drawer.play()
         return GuidedRun(player, drawer.script)
+
+    def _play_swarm(self, trial: Trial, roles: Roles) -> GuidedRun:
+        """Play a swarm run that prefers the kinds which have led to edited code so far."""
+        dice = Dice(trial.seed)
+        swarm = draw_swarm(dice, trial.preferences)
+        player = ComparingPlayer(swarm.layout, self._versions, roles)
+        drawer = SwarmRun(dice, player, swarm)
+        drawer.workload.contents = SizedContents(dice, Sizes(self._numbers, swarm.layout))
+        with playing(player, f"the edit-guided run of seed {trial.seed}"):
+            drawer.play()
+        return GuidedRun(player, drawer.script, features=drawer.kinds)
 
     def _play_arranged(self, arrangement: Arrangement, roles: Roles) -> GuidedRun:
         """Play the scripted run of a seeded defect on the edited roles, without that defect."""
@@ -137,7 +158,7 @@ class GuidedRuns:
 
     def _draw_mix(self, trial: Trial, dice: Dice, layout: Layout) -> Mix:
         """Draw the rates of requests and faults, mostly with the focus of the trial's seed."""
-        # The focus of a seed's run is its first draw.
+        # The focus of a mixed run is its first draw. After any other run, this is a random one.
         focus = (Dice(trial.seed) if dice.chance(SAME_FOCUS) else dice).choice(FOCUSES)
         return self._guided(dice, draw_mix(dice, focus, layout), layout)
 
@@ -145,6 +166,19 @@ class GuidedRuns:
         """Return a mix that uses the edit's numbers, and may lose disks that hold no replica."""
         contents = SizedContents(dice, Sizes(self._numbers, layout))
         return replace(mix, contents=contents, loses_unlisted_disks=True)
+
+
+def _race_again(
+    player: ComparingPlayer, actions: Sequence[Action], kind: str, dice: Dice
+) -> GuidedRun:
+    """Replay a run up to an edited step, and repeat its request while its message is late."""
+    drawer = SwarmRun(dice, player, draw_swarm(dice)._replace(layout=player.network.layout))
+    with playing(player, "a run that repeats the request of an edited step"):
+        for action in actions:
+            drawer.script.append(action)
+            player.do(action)
+        drawer.repeat_race(operation_of_last_step(player), kind)
+    return GuidedRun(player, drawer.script)
 
 
 def _rewound(dice: Dice, actions: Sequence[Action]) -> int:

@@ -38,7 +38,7 @@ ROUND = 50
 """How many trials are chosen at once: enough to keep the workers busy, and few enough that a new
 place is soon used."""
 FRESH = 0.3
-"""The share of the runs that begin with a new seed, once there is a place to go back to."""
+"""The usual share of the runs that begin with a new seed, once there is a place to go back to."""
 ARRANGED = 0.3
 """The share of the runs that are arranged ones, until each of them has been played."""
 WITHOUT_DIFFERENCE = 0.15
@@ -138,6 +138,8 @@ class Observation(NamedTuple):
     """If there is a `difference`, in how many of the trial's runs a step differed."""
     features: tuple[str, ...] = ()
     """The kinds and varied settings of a run without a turn, from which `Affinities` learns."""
+    involved: frozenset[str] = frozenset()
+    """The kinds of the messages that edited code has handled, or that only it has sent."""
 
 
 class Watcher(Protocol):
@@ -147,6 +149,8 @@ class Watcher(Protocol):
     """How many runs it has that are arranged to reach a race."""
     follow_ups: int
     """How many follow-ups it plays in a series, or 0 if it has none."""
+    fresh_share: float
+    """The share of its runs that begin with a new seed, once there is a place to go back to."""
 
     def watch(self, trial: Trial) -> Observation:
         """Play a run on the edited rules. Raises ModelError if a rule misbehaves."""
@@ -282,7 +286,7 @@ class NearEdit:
         dice = self._dice
         if self._unplayed and dice.random() < ARRANGED:
             return Trial(next(self._seeds), arranged=self._unplayed.pop())
-        if dice.random() >= FRESH and (places := self._choose_places()).kinds:
+        if dice.random() >= self.watcher.fresh_share and (places := self._choose_places()).kinds:
             # The trial that found the place may have been a series, but this one is drawn anew.
             trial = places.draw(self._affinities.preferences())
             trial = trial._replace(follow_ups=0, is_rewound=False)
@@ -318,6 +322,7 @@ class NearEdit:
         self._passes.update(seen.taken)
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
+        self._affinities.note_involved(seen.involved)
         if seen.features:
             differences = [place.kind for place in seen.places if place.differs]
             self._affinities.note(seen.features, [*seen.taken, *differences])

@@ -88,6 +88,7 @@ class TargetWatcher:
     """Plays runs of the target, and finds the places at which an edit matters."""
 
     follow_ups = FOLLOW_UPS
+    fresh_share = 0.45  # most of these are swarm runs, which need many tries to learn their kinds
 
     def __init__(self, edit: RuleEdit, roles: Roles) -> None:
         self._edit, self._roles = edit, roles
@@ -146,6 +147,8 @@ class TargetWatcher:
             false_guarantee=next(complaints, None),
             # If no step differs, any difference is in the initial states, which every run has.
             mattered=len(differing) or len(players),
+            features=runs[-1].features,
+            involved=frozenset(kind for player in players for kind in _involved_messages(player)),
         )
         # A violation ends the edit-guided runs, so no places are needed.
         if seen.is_broken:
@@ -303,6 +306,14 @@ class TargetWatcher:
         fault, left, event = dice.choice(faults)
         result = result_of(self._roles.step, left, event)
         return left if result is None else result.node, (fault,)
+
+
+def _involved_messages(player: ComparingPlayer) -> Iterator[str]:
+    """Yield the kinds of the messages that edited code has handled, or that only it has sent."""
+    for index, compared in player.compared.items():
+        if isinstance(action := player.played[index].action, Deliver):
+            yield action.id.kind
+        yield from (sent.kind for sent in compared.novel)
 
 
 def _formed(rule: Callable[..., Node], settings: Settings, name: str) -> tuple[Node, Sends]:

@@ -7,12 +7,16 @@ cause. The order is random, so a design cannot pass by relying on one order.
 Some checks need another network. One broker can be slow, so that its copies fall behind. Or each
 message takes a fixed share of a round, so that a request which is passed over runs out of time.
 
+A fresh draw for each message is fair in the long run, so it hides a design that gets stuck only if
+the same reply always comes first. With `varies_order`, each link gets a random speed for the whole
+phase. Messages then travel in hops, and within a hop, those on faster links arrive first.
+
 The `Player` carries out each action, and checks the safety invariants. `Conditions` knows which
 brokers are `live` or `dead`, and whether the faults so far still leave liveness required.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -69,7 +73,9 @@ def _segment_id_in(message: Message) -> SegmentId | None:
 class Rounds:
     """Fires the timers and delivers the messages of a cluster whose faults have ended."""
 
-    def __init__(self, player: Player, dice: "Random", conditions: Conditions) -> None:
+    def __init__(
+        self, player: Player, dice: "Random", conditions: Conditions, *, varies_order: bool = False
+    ) -> None:
         self.player = player
         self.network = player.network
         self.dice = dice
@@ -80,6 +86,8 @@ class Rounds:
         """It is None again once the message is lost."""
         self.false_suspects: dict[Address, frozenset[Broker]] = {}
         """The live brokers that a node suspects."""
+        self._varies_order = varies_order
+        self._delays: dict[Link, float] = {}
 
     def fire(self, nodes: Iterable[Address]) -> None:
         """Begin a round: advance the clocks, and fire the timers of those nodes that run."""
@@ -99,16 +107,33 @@ class Rounds:
 
         Without a count, it is a violation of liveness if the messages never end.
         """
-        in_flight, dice = self.network.in_flight, self.dice
+        in_flight, arrivals = self.network.in_flight, self._arrivals()
         for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
             if number % STORM == 0:
                 self._calm_a_storm()
             if not in_flight:
                 return
-            self._deliver_or_lose([*in_flight][int(dice.random() * len(in_flight))])
+            self._deliver_or_lose(next(arrivals))
         if count is None:
             harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
             self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
+
+    def _arrivals(self) -> Iterator[MessageId]:
+        """Yield the message that arrives next, for as long as any is in flight."""
+        in_flight = self.network.in_flight
+        while in_flight:
+            if self._varies_order:
+                yield from (message_id for message_id in self._hop() if message_id in in_flight)
+            else:
+                yield [*in_flight][int(self.dice.random() * len(in_flight))]
+
+    def _hop(self) -> list[MessageId]:
+        """Return the messages that are in flight now, in the order in which they will arrive."""
+        in_flight = self.network.in_flight
+        return sorted(in_flight, key=self._delay_of) if self._varies_order else list(in_flight)
+
+    def _delay_of(self, message_id: MessageId) -> float:
+        return self._delays.setdefault((message_id.sender, message_id.to), self.dice.random())
 
     def _deliver_or_lose(self, message_id: MessageId) -> None:
         """Deliver a message, unless its link is cut or the planned loss falls on it."""
@@ -165,11 +190,11 @@ class Rounds:
         """Deliver the messages that are in flight now, in order, but none of their replies."""
         if len(self.network.in_flight) >= STORM:
             self._calm_a_storm()
-        for message_id in list(self.network.in_flight):
+        for message_id in self._hop():
             self._deliver_or_lose(message_id)
 
     def deliver_in_order(self) -> None:
-        """Deliver all messages in the order in which they were sent, as equally fast links do."""
+        """Deliver all messages hop by hop, as links of about the same speed do."""
         for _ in range(HOPS):
             self.deliver_one_hop()
         self.deliver()  # What is left after so many hops arrives in a random order.

@@ -158,7 +158,7 @@ class Service:
         self.dice = Random(plan.seed)  # noqa: S311 - it has to repeat
         self.workload = Workload(self.dice, self.truth, plan.names, plan.kinds)
         self.conditions = Conditions(player)
-        self.rounds = Rounds(player, self.dice, self.conditions)
+        self.rounds = Rounds(player, self.dice, self.conditions, varies_order=plan.varies_order)
         self.live, self.dead = self.conditions.live, self.conditions.dead
         self.frontends = self.conditions.frontends
         self._members = self.truth.members()

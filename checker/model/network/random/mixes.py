@@ -1,6 +1,6 @@
-"""Draws the configuration of a random run: its cluster, and its kinds of requests and faults.
+"""Draws the configuration of a mixed run: its cluster, and its kinds of requests and faults.
 
-The method is *swarm testing*. A run that has a little of everything seldom brings two rare events
+As in `swarm_runs`, a run that has a little of everything would seldom bring two rare events
 together, and some events even hide each other: a topic that is often deleted never gets old enough
 for retention. So each run leaves most features out, and has much of the rest.
 

@@ -12,10 +12,9 @@ To add a kind of fault:
    assumes that the node has crashed.
 2. If it destroys records, tell the invariants in `invariants.losses` and `invariants.judge`. If it
    removes messages in flight, remove them from the lists of `random.traffic.Traffic` too.
-3. For random runs, add a name to `FAULTS` in `random.mixes`, and to each `Focus` that should have
-   it often. Give the name a case in `random.drawing` and in `random.episodes`. The latter draws it
-   rarely unless it is in `FAVOURED_FAULTS`. If the fault destroys records, let `random.victims`
-   choose its target. Existing seeds then give other runs, so a test may need a new seed.
+3. For random runs, add a name to `FAULTS` in `random.swarm_table`, and give it a case in
+   `random.reactive_faults`. A test requires that. Leave `random.mixes` alone, because the runs of
+   `conform run --role` are named after its seeds.
 4. Offer it in the explorer, in `checker.tools.explorer.target_walk`. A test requires that.
 5. Offer it where else it is wanted, since each of these places builds its own faults: scopes in
    `scopes.scope_lines`, the Python library in `checker.library.cluster`, and edit-guided runs in

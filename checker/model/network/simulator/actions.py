@@ -147,3 +147,5 @@ class Serve:
     """Whether the cluster then has to come to rest, while some nodes suspect a live broker."""
     retires_brokers: bool = False
     """Whether an operator finally retires all the live brokers that the cluster lets go."""
+    varies_order: bool = False
+    """Whether simultaneous messages arrive in the order of random, lasting speeds of the links."""

@@ -1,0 +1,50 @@
+"""The draw of a swarm run's kinds and settings."""
+
+from random import Random
+
+from malachi_model.checker.search.swarm import (
+    Affinities,
+    Kind,
+    Setting,
+    draw_kinds,
+    draw_settings,
+    varied_settings,
+)
+
+KINDS = (Kind("merge", ("split",)), Kind("split", ("bits",)), *map(Kind, "abcdefghij"))
+SETTINGS = (Setting("bits", 0, (2, 3)), Setting("replicas", 3, (1, 5)))
+
+
+def test_a_kind_brings_all_its_prerequisites():
+    drawn = {draw_kinds(Random(seed), KINDS, 1) for seed in range(200)}
+
+    assert drawn == {("bits", "merge", "split"), ("bits", "split"), *map(tuple, "abcdefghij")}
+
+
+def test_a_needed_setting_is_always_varied_and_another_sometimes():
+    drawn = [draw_settings(Random(seed), SETTINGS, ["bits"]) for seed in range(50)]
+
+    varied = {varied_settings(SETTINGS, values) for values in drawn}
+
+    assert varied == {("bits",), ("bits", "replicas")}
+
+
+def test_only_the_kind_that_edited_code_needs_is_preferred():
+    affinities = Affinities()
+    for seed in range(200):
+        kinds = draw_kinds(Random(seed), KINDS, 2)
+        affinities.note(kinds, ["entry", "branch"] if "c" in kinds else ["entry"])
+
+    preferences = affinities.preferences()
+    later = [draw_kinds(Random(seed), KINDS, 2, preferences) for seed in range(100)]
+
+    assert [name for name, factor in preferences if factor > 2] == ["c"]
+    assert 60 < sum("c" in kinds for kinds in later) < 100
+
+
+def test_a_kind_that_edited_code_handles_is_preferred_at_once():
+    affinities = Affinities()
+
+    affinities.note_involved(["c"])
+
+    assert dict(affinities.preferences())["c"] > 1
