@@ -102,7 +102,9 @@ def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     """[ROL-32] A4: the primary alone has the batch, and its followers are fenced."""
     run(["assumptions", "A4"])
 
-    (line,) = [each for each in capsys.readouterr().out.splitlines() if "reaches s0 at" in each]
+    (line,) = [
+        each for each in capsys.readouterr().out.splitlines() if "reaches t/r0/s0 at" in each
+    ]
     assert "refuse" in line
     golden("assumptions", line)
 
