@@ -6,7 +6,8 @@ copy of its commit, and the two versions return different views. This is differe
 `real_calls` supplies the first inputs, and `mutated_values` makes up further ones.
 
 A made-up input may be one that cannot occur, so a difference is no proof of harm. The search
-therefore collects several, and shows the one that looks most like a real input.
+therefore goes on until a differing input looks like a real one, or else shows the least strange. A
+range that is its own parent would only persuade the user to accept a harmful edit.
 
 All budgets count *work*: the steps of the rules, and the nodes of the values that were handled.
 """
@@ -49,8 +50,6 @@ NAMED_FACTOR = 6
 """A field is mutated so many times more often if the edited code names it."""
 KEPT_WITH_EFFECT, KEPT_WITHOUT_EFFECT = 0.1, 0.01
 """The share of the mutants that are mutated further, although they took no new path."""
-CANDIDATES = 60
-"""The search ends once it has so many differing inputs to choose from."""
 MOST_CHANGES = 4
 """How many differing parts of two values are reported."""
 
@@ -151,7 +150,9 @@ class _Search:
         self._own_work = 0
         self._result = Compared(calls.edit.place_of(name))
         self._mutator = Mutator((), (), self._dice)
-        self._found: list[_Input] = []
+        self._found: dict[int, _Input] = {}
+        """The first differing input of each strangeness."""
+        self._usual: set[Hashable] | None = None
         self.real: list[_Input] = []
         make_class: Callable[..., Value] = namedtuple  # noqa: PYI024 - `rename` allows `_copy`
         call_class = make_class("Call", parameters, rename=True)
@@ -161,7 +162,7 @@ class _Search:
                 self.real.append(tried)
 
     def differs_on_a_real_call(self) -> bool:
-        return any(found.call is found.origin for found in self._found)
+        return any(found.call is found.origin for found in self._found.values())
 
     @property
     def _work(self) -> int:
@@ -175,7 +176,7 @@ class _Search:
         if self._parameters and not self._found:
             self._mutate_until(self._work + work)
         if self._found:
-            self._result.difference = self._described(self._most_realistic())
+            self._result.difference = self._described(self._found[min(self._found)])
         return self._result
 
     def _nodes_in(self, call: Value) -> list[Node]:
@@ -196,7 +197,7 @@ class _Search:
             again = self._calls.outcomes(self._name, call)
             if again is None or again[0] != old:
                 return None  # the recorded function differs from itself, so an argument has state
-            self._found.append(tried)
+            self._found.setdefault(0 if call is origin else self._strangeness(call), tried)
         self._result.inputs += 1
         self._result.taken |= taken
         return tried
@@ -231,7 +232,7 @@ class _Search:
             success = LEAST_WEIGHT + (1 + effects[name]) / (1 + tries[name])
             return success * (NAMED_FACTOR if is_named else 1)
 
-        while self._work < end and len(self._found) < CANDIDATES:
+        while self._work < end and 0 not in self._found:
             parent = dice.choice(corpus)
             by_field: dict[str, list[Node]] = defaultdict(list)
             by_type: dict[type, list[Value]] = defaultdict(list)
@@ -258,18 +259,19 @@ class _Search:
                 share = KEPT_WITH_EFFECT if has_effect else KEPT_WITHOUT_EFFECT
                 if kind not in kinds or dice.random() < share:
                     kinds.add(kind)
-                    corpus.append(mutant)
+                    if not self._found or self._strangeness(call) < min(self._found):
+                        corpus.append(mutant)
 
-    def _most_realistic(self) -> _Input:
-        usual: set[Hashable] = set()
-        for real in self.real:
-            usual |= orders_in(self._nodes_in(real.call), self._names)
+    def _strangeness(self, call: Value) -> int:
+        """Count the facts about an input that are true of no real one."""
+        if self._usual is None:
+            self._usual = {fact for real in self.real for fact in self._facts_of(real.call)}
+        return len(self._facts_of(call) - self._usual)
 
-        def strangeness(found: _Input) -> tuple[int, int]:
-            nodes = self._nodes_in(found.call)
-            return len(orders_in(nodes, self._names) - usual), len(nodes)
-
-        return min(self._found[:CANDIDATES], key=strangeness)
+    def _facts_of(self, call: Value) -> set[Hashable]:
+        nodes = self._nodes_in(call)
+        self._own_work += WORK_OF_A_NODE * len(nodes)
+        return orders_in(nodes, self._names)
 
     def _described(self, found: _Input) -> DifferingInput:
         names = self._names
@@ -294,7 +296,10 @@ class _Search:
         They could make an input look impossible. `as_call` puts a value into the whole input.
         """
         with suppress(Exception):  # a class refuses the mixture
-            if value == real or self._changes(as_call(real)):
+            if value == real:
+                return real
+            call = as_call(real)
+            if self._changes(call) and self._strangeness(call) <= min(self._found):
                 return real
         members, real_members = members_of(value) or [], members_of(real) or []
         if type(value) is not type(real) or not members or len(members) != len(real_members):
@@ -308,13 +313,17 @@ class _Search:
         return with_members(value, members)
 
     def _shrunk(self, call: Value) -> Value:
-        """Drop members, and blank what is not read, while the first difference stays the same."""
-        wanted, end = self._changes(call)[0], self._work + SHRINKING_WORK
+        """Drop members, and blank what is not read, while the shown differences stay."""
+
+        def changed_values(arguments: Value) -> list[tuple[object, object]]:
+            return [(it.before, it.after) for it in self._changes(arguments)[:MOST_CHANGES]]
+
+        wanted, end = changed_values(call), self._work + SHRINKING_WORK
 
         def still_differs(node: Node, simpler: Value) -> bool:
             with suppress(Exception):  # a class refuses the value, or it is read after all
-                first = self._changes(node.replaced(simpler))[0]
-                return (first.before, first.after) == (wanted.before, wanted.after)
+                changed = changed_values(node.replaced(simpler))
+                return bool(changed) and changed == wanted[: len(changed)]
             return False
 
         nodes, done = self._nodes_in(call), 0

@@ -31,7 +31,7 @@ from malachi_model.checker.versions.function_comparison import (
 from malachi_model.checker.versions.real_calls import RealCalls
 from malachi_model.checker.versions.rule_edits import RuleEdit
 
-WORK_PER_RUN = 16_000
+WORK_PER_RUN = 12_000
 """The comparison's budget for each edit-guided run of a protocol, so that `--deep` gets more."""
 REPLAYED_RUNS = 30
 """How many edit-guided runs supply the real arguments, in all protocols together."""
