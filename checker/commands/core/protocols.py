@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
 
-RUNS = {Level.QUICK: 120, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
+RUNS = {Level.QUICK: 108, Level.DEEP: 20_000, Level.EXHAUSTIVE: 200_000}
 """How many random runs of the repaired protocol a check of each level plays, and as many of the
 documented one and of today's. Further runs find little in unchanged rules, so the default has few
 and leaves the rest to the edit-guided runs: see `bench/default_catches.py`."""
 TARGET_RUNS = {Level.QUICK: 1_000, Level.DEEP: 30_000, Level.EXHAUSTIVE: 300_000}
 """The same for the target protocol."""
-GUIDED_FACTOR, ENOUGH_GUIDED = 7, 800
+GUIDED_FACTOR, ENOUGH_GUIDED = 9, 960
 """After an edit, each form of Malachi's protocol gets so many edit-guided runs for
 each fixed run, until they have enough."""
 

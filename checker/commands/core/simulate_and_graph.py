@@ -87,7 +87,8 @@ from malachi_model.checker.versions import edits
     default=0,
     least=0,
     said="The random seed, which gives the same runs on any machine. Without SCOPE, each run has"
-    " its own seed, and this is the first.",
+    " its own seed, and this is the first. For Malachi's protocol, the seeds 200000 to 399999 give"
+    " swarm runs, which repeat a few kinds of operations.",
 )
 @click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
 @click.option(
