@@ -16,6 +16,7 @@ from malachi_model.checker.model.network.random.random_runs import Run, play_scr
 from malachi_model.checker.model.network.random.simplifying import Simplifier, simplified
 from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.nodes import Roles
+from malachi_model.checker.model.network.wording import operation_text
 from malachi_model.reference.target import vnode
 from malachi_model.reference.target.messages import AddVnode, Produce, Roll
 from malachi_model.reference.target.values import RequestId
@@ -45,6 +46,7 @@ def test_a_new_field_is_kept_and_the_attempts_of_a_batch_stay_equal(capsys):
 
     shorter = Retry(TOPIC, retry.records[:1], RequestId("p1", 1))
     assert run.script == tuple(Ask(RequestId("p1", number), "f1", shorter) for number in (2, 3))
+    assert operation_text(shorter).endswith(", first_attempt p1.1")
     assert max(map(len, tried)) == 1
     assert capsys.readouterr().err == ""
 

@@ -126,7 +126,13 @@ def _for(request: RequestId | None) -> str:
 # What clients ask and are told.
 
 
-def operation_text(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
+def operation_text(operation: m.Operation) -> str:
+    """Say what a client asks for, with any fields that a change of the design has added."""
+    added = (f"{name} {value_text(getattr(operation, name))}" for name in _added_fields(operation))
+    return ", ".join([_asked_for(operation) or type(operation).__name__, *added])
+
+
+def _asked_for(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
     """Say what a client asks for, such as `produce 2 records to t`."""
     match operation:
         case m.Produce(topic, records):
@@ -249,9 +255,10 @@ KNOWN_OPTIONAL_FIELDS = frozenset(
         *("Fetch.segment_id", "Fetch.place", "Handover.membership", "Inventory.request"),
         *("ListCopies.request", "ListTopics.suspects", "ListTopics.new_disks"),
         *("Tail.is_reminder", "View.spared", "Expire.limits", "Forward.suspects"),
+        "AddBroker.attributes",
     }
 )
-"""The fields with a default that `_content` puts in words, or leaves out on purpose."""
+"""The fields with a default that are put in words, or left out on purpose."""
 
 
 def message_text(message: m.Message) -> str:
@@ -263,7 +270,7 @@ def message_text(message: m.Message) -> str:
     return printable(f"{type(message).__name__} {', '.join(filter(None, parts))}".rstrip())
 
 
-def _added_fields(message: m.Message) -> list[str]:
+def _added_fields(message: m.Message | m.Operation) -> list[str]:
     """Return the fields that a change of the design has added, unless they have their defaults.
 
     An added field is recognised by having a default, and not being in `KNOWN_OPTIONAL_FIELDS`.

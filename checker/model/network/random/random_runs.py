@@ -35,7 +35,7 @@ from malachi_model.checker.model.network.simulator.actions import Action, Delive
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.messages import Message, Response
 from malachi_model.spec.values import replace
 
@@ -197,9 +197,6 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     It removes ever smaller stretches of the script. For a violation of liveness, a phase without
     faults stays one line, since the phase would fail for any missing delivery alone.
     """
-    if keeping is None:
-        with best_effort():
-            failed = with_worst_harm(failed)
     wanted = keeping or failed.worst
     liveness = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
     lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
