@@ -109,6 +109,7 @@ def test_no_module_is_called_by_a_name_that_says_nothing() -> None:
 REWRITERS = {
     "checker/versions/probes.py": "inserts probes",
     "checker/versions/rule_copies.py": "lets a copy of the rules share the imported classes",
+    "checker/versions/step_counts.py": "limits the cost of a call on made-up arguments",
     "checker/support/rule_loader.py": "makes a rule raise if it forgets its result",
 }
 """The modules that may add code to a syntax tree, and what they add it for."""
