@@ -11,6 +11,7 @@ import asyncio
 import secrets
 from collections.abc import Callable
 from dataclasses import replace
+from math import ceil
 
 from malachi_model.checker.runtime.wire import OVERLOADED, TOO_LARGE, HostError
 from malachi_model.reference.producing import encoded_size
@@ -104,9 +105,9 @@ def _shares_of(operation: m.Operation, line_size: int) -> int:
             raise too_large(f"the batch has {count:,} records, and the limit is {MOST_RECORDS:,}")
         if size > MOST_BATCH_BYTES:
             raise too_large(f"the batch has {size:,} bytes, and the limit is {MOST_BATCH_BYTES:,}")
-        return max(1, CAPACITY * count // MOST_RECORDS, CAPACITY * size // MOST_BATCH_BYTES)
+        return max(1, ceil(CAPACITY * max(count / MOST_RECORDS, size / MOST_BATCH_BYTES)))
     if line_size > LONGEST_OTHER_LINE:
         raise too_large(f"a request without records may have {LONGEST_OTHER_LINE:,} bytes")
     if isinstance(operation, m.Consume):
-        return max(1, CAPACITY * operation.max_records // MOST_RECORDS // READS_PER_WRITE)
+        return max(1, ceil(CAPACITY * operation.max_records / MOST_RECORDS / READS_PER_WRITE))
     return 1
