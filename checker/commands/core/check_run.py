@@ -178,7 +178,11 @@ class CheckRun(CheckState):
         scopes = sorted(scopes, key=recorded_states)
         if self.is_fail_fast and (edited := self.edited_protocols()):
             samplers = [each.sampler() for each in edited]
-            self.play_near_edit()  # these runs find the most harm in a second
+            cheap = [each for each in edited if each.has_cheap_scopes]
+            if first := [each for each in scopes if protocol_of(each) in cheap]:
+                self.collect_results(first, [])
+                scopes = [each for each in scopes if each.name not in self.ahead]
+            self.play_near_edit()  # of the rest, these runs find the most harm in a second
             for is_edited in (True, False):
                 if not self.is_broken:
                     self.collect_results(

@@ -59,6 +59,8 @@ class Protocol(ABC):
     """Which code calls the frontends of Malachi's protocol, as in `Script`."""
     own_sources: tuple[str, ...] = ()
     """The folders and files in which an edit concerns no other protocol."""
+    has_cheap_scopes: bool = False
+    """Whether all of its scopes together take far less time than its edit-guided runs."""
     cases_name_their_scope: bool = True
     """Whether a saved case needs a listed scope to be played again."""
     has_expected_searches: bool = False
@@ -285,6 +287,7 @@ TODAY: Protocol = _OfCalls(
     json_field="today_sampled",
     seeds_suffix=" of today's Malachi",
     callers="today",
+    has_cheap_scopes=True,
     own_sources=("reference/today.py",),
 )
 REPAIRED = protocol_with(REPAIRS)
