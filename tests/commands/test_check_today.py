@@ -6,6 +6,7 @@ import pytest
 
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, TODAY
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import ROOT, Checkout
@@ -41,6 +42,16 @@ def test_a_bug_that_malachi_has_fixed_excuses_nothing():
 )
 def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, code):
     assert run(command.split()) == code
+
+
+def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
+    steps = ("1: f1 produces a0", "2: f1 rolls at once", *["1: goes on"] * 2, "3: f1 seals t")
+    script = Script(callers="today", messages="apart", steps=(*steps, "1: goes on"))
+
+    player = TODAY.sampler().new_player(1, script).play_script()
+
+    assert "plan_at_the_leader" in player.reached
+    assert not player.broken
 
 
 @pytest.mark.slow

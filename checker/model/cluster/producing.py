@@ -31,9 +31,11 @@ from malachi_model.checker.model.promises.happenings import (
     Promised,
 )
 from malachi_model.reference import calling
+from malachi_model.reference.controlplane import ranges_of
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.rolling import is_sealed
 from malachi_model.reference.store import NO_QUORUM, Log
+from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.replies import (
     Appended,
     Failed,
@@ -50,6 +52,7 @@ from malachi_model.spec.vocabulary import (
     Placement,
     Record,
     SegmentId,
+    State,
     TopicName,
 )
 
@@ -441,6 +444,10 @@ def _fail_produce(
     what: str = "",
 ) -> None:
     """Report a produce as refused; `is_overlapped` says that a concurrent act excuses that."""
+    if request.is_again and error_of(reply) == "unroutable":
+        # An operator may have sealed or deleted the topic while the produce waited for a fence.
+        listed = ranges_of(metadata_of(cluster.control, request.topic), request.topic)
+        is_overlapped |= not any(block.state is State.ACTIVE for _, block in listed)
     unplaced = request.topic if isinstance(reply, InsufficientDomains) else None
     cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped, unplaced))
     cluster.say(f"{what or records_text(request.records)} fails with {error_of(reply)}")
