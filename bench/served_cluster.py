@@ -26,6 +26,8 @@ BATCH = [b"x" * 100] * 100
 BATCH_BYTES = sum(encoded_size(Record(None, value)) for value in BATCH)
 LEAST_THROUGHPUT, MOST_TIME, MOST_MEMORY = 0.8, 1.5, 2
 GROWTH = 10
+TURNS = (8, 64, 64, 8)
+"""In this order, a machine that gets slower or faster favours neither number of producers."""
 FAILOVERS = 3
 
 
@@ -114,14 +116,17 @@ def main() -> None:
             client.create_topic("t")
         write(cluster, "1 producer, from 0 records", 1, batches)
         small = write(cluster, f"1 producer, from {stored:,} records", 1, batches)
-        half_of_the_rest = (GROWTH - 2) // 2 * batches
-        few = write(cluster, "8 producers", 8, half_of_the_rest)
-        many = write(cluster, "64 producers", 64, half_of_the_rest)
+        rates: dict[int, list[float]] = {8: [], 64: []}
+        for producers in TURNS:
+            sample = write(
+                cluster, f"{producers} producers", producers, batches * (GROWTH - 2) // len(TURNS)
+            )
+            rates[producers].append(sample.records_per_second)
         large = write(cluster, f"1 producer, from {GROWTH * stored:,} records", 1, batches)
         for fault in ("kill", "pause"):
             times = [f"{failover_seconds(cluster, fault):.1f}" for _ in range(FAILOVERS)]
             print(f"failover after a {fault}: {', '.join(times)} s")
-    throughput = many.records_per_second / few.records_per_second
+    throughput = statistics.harmonic_mean(rates[64]) / statistics.harmonic_mean(rates[8])
     slowdown = large.median_seconds / small.median_seconds
     memory = large.store_megabytes / small.store_megabytes
     print(f"64 producers get {throughput:.2f} times the throughput of 8")
