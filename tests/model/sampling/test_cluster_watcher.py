@@ -183,3 +183,15 @@ def test_a_mistake_that_needs_a_rare_state_is_broken(name, tmp_path):
         done = copy.run("check", "-x", "--format", "json")
 
     assert json.loads(done.stdout)["edit"]["outcome"] == "broken"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("other", "differs"), [("primary == node", False), ("True", True)])
+def test_an_edit_of_todays_rules_is_compared_in_todays_runs_alone(other, differs):
+    edit = edit_from("today.py", "return node == primary", f"return {other}")
+
+    seen = TODAY.watcher(edit).watch(Trial(1))
+
+    assert [each for each in PROTOCOLS if each.is_concerned(edit)] == [TODAY]
+    assert seen.taken
+    assert (seen.difference is not None) == differs
