@@ -22,6 +22,12 @@ def test_a_random_run_has_todays_callers_and_a_frontend_on_each_node():
     assert script.frontends >= script.brokers
 
 
+def test_a_run_with_many_nodes_can_be_replayed_by_its_name():
+    name = "run:frontends=5,callers=today,steps=1: f5 produces a0 at once"
+
+    assert run(["check", name]) == Exit.OK
+
+
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():
     documented, today = ({*dict(each.sampler().tolerance.holes)} for each in (DOCUMENTED, TODAY))
 

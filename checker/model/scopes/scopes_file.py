@@ -388,7 +388,7 @@ def _open_script_mistakes(script: Script) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) for each setting that an open script may not have."""
     if script.together or script.last != Script().last:
         yield "acts", "an open script has `first` alone: take out `together` and `last`"
-    if script.frontends > MOST_IN_OPEN:
+    if script.acts and script.frontends > MOST_IN_OPEN:
         yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
 
 
