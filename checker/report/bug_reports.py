@@ -11,6 +11,9 @@ from textwrap import dedent, fill
 
 from malachi_model.checker.model.findings.bugs import FIRST, REPOSITORY, Bug, source_of
 from malachi_model.checker.model.findings.findings import FINDINGS
+from malachi_model.checker.model.findings.fix_options import options_of, why_unsafe
+from malachi_model.checker.model.findings.fix_results import recorded
+from malachi_model.checker.model.findings.plan import planned_repairs
 from malachi_model.checker.model.findings.today import Status, status_of
 from malachi_model.checker.report import stories
 from malachi_model.checker.report.bug_tests import reach_of_test, server_test, server_test_name
@@ -18,13 +21,13 @@ from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.explanations import explain_finding
 from malachi_model.checker.report.exunit.elixir_files import HELPER, exunit_test
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.fix_reports import option_verdict, recommendation, what_was_tried
 from malachi_model.checker.report.hole_overview import (
     NEW_COMMANDS,
     NO_REPAIR,
     WIDTH,
     larger_fix,
     model_commands,
-    planned_repairs,
     smallest_fix,
 )
 from malachi_model.checker.report.notation import script_text
@@ -114,15 +117,18 @@ def _fix_options(bug: Bug) -> Iterator[str]:
         options.append(("A change of design.", f"{NO_REPAIR} {bug.unrepaired}"))
     elif larger := larger_fix(bug):
         options.append(("A larger fix.", larger))
-    options.append(("Do nothing.", f"That costs no work, and leaves this: {bug.harm}."))
-    for letter, (heading, text) in zip("ABC", options, strict=False):
-        yield f"**{letter}. {heading}** {text}"
-    if bug.unrepaired:
-        yield "Recommendation: A for now, because B has yet to be designed."
-    elif larger_fix(bug):
-        yield "Recommendation: A, because it is the smaller change. Add B if A's drawbacks matter."
-    else:
-        yield "Recommendation: A, because it is the only change that this bug needs."
+    results = recorded().results
+    for option, (heading, text) in zip(options_of(bug), options, strict=True):
+        yield f"**{option.letter}. {heading}** {text}"
+        yield f"*In our model.* {option_verdict(option, results, has_ids=False)}"
+    last_letter = "ABC"[len(options)]
+    yield f"**{last_letter}. Do nothing.** That costs no work, and leaves this: {bug.harm}."
+    if reason := why_unsafe(bug):
+        yield reason
+    yield f"Recommendation: {recommendation(bug, results)}"
+    if tried := what_was_tried(bug, results, has_ids=False):
+        yield f"{tried} This command repeats the check, and prints a run of each unsafe option:"
+        yield _code_block(f"malachi-model findings {bug.name} --fixes", "sh")
 
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
@@ -131,7 +137,7 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
     if len({source_of(place)[1] for place in bug.places}) > 1:
         yield "We read these files at different commits, and not as one tree."
     if bug.name in FIRST:
-        yield "Fix A has not run against Malachi's own test suite, and we did not measure its cost."
+        yield "Fix A has not run against today's test suite, and we did not measure its cost."
     else:
         yield "We derived option A from the source, and have not tried it on Malachi's code."
     if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
 
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.calls.repairs import REPAIRS
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, Assumption
 from malachi_model.checker.model.findings.bugs import (
     BUGS,
@@ -15,10 +15,18 @@ from malachi_model.checker.model.findings.bugs import (
     Bug,
     source_of,
 )
+from malachi_model.checker.model.findings.fix_results import recorded
 from malachi_model.checker.model.findings.holes import ASSUMED, Hole
-from malachi_model.checker.model.findings.plan import AFTERWARDS, PLAN, PlannedRepair
+from malachi_model.checker.model.findings.plan import (
+    AFTERWARDS,
+    PLAN,
+    PlannedRepair,
+    earlier_fixes,
+    planned_repairs,
+)
 from malachi_model.checker.model.findings.today import EVIDENCE, STATUSES, status_of
 from malachi_model.checker.report.bug_tests import reach_of_test
+from malachi_model.checker.report.fix_reports import fix_facts, recommendation
 
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
@@ -27,7 +35,7 @@ FIX_FIRST = (
     " size of the fix."
 )
 FIRST_WERE_TRIED = (
-    "Each of the five has a test that failed without its smallest fix and passed with it. The tests"
+    "Each of the five has a test that failed without its fix A and passed with it. The tests"
     " ran on a shortened copy of Malachi's functions, and not in a checkout."
 )
 LEGEND = (
@@ -113,7 +121,8 @@ def overview_lines() -> Iterator[str]:
         facts = {
             "Harm": bug.seen_as,
             "Trigger": f"{bug.trigger.capitalize()}.",
-            "Smallest fix": f"In {line_in_words(bug, bug.fix_in)}: {smallest_fix(bug)}",
+            "Fix A": f"In {line_in_words(bug, bug.fix_in)}: {smallest_fix(bug)}",
+            "Recommended": recommendation(bug, recorded().results),
             "Why this rank": reason,
         }
         yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
@@ -138,17 +147,6 @@ def place_in_words(place: str) -> str:
     """Format the name of a Malachi function with its file and the commit that was read."""
     file, commit = source_of(place)
     return f"`{place}` ({file} at {commit[:8]})"
-
-
-def planned_repairs(bug: Bug) -> list[PlannedRepair]:
-    """Return the steps of the plan that a bug needs, in their order."""
-    needed = with_dependencies(bug.repairs)
-    return [each for each in PLAN.values() if each.name in needed]
-
-
-def earlier_fixes(bug: Bug) -> list[Bug]:
-    """Return the bugs whose local fixes have to come before a bug's repairs."""
-    return [BUGS[name] for step in planned_repairs(bug) for name in step.after]
 
 
 def model_commands(bug: Bug) -> list[str]:
@@ -201,8 +199,9 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
         "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
-        "Smallest fix": where + smallest_fix(bug),
-        "Larger fix": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
+        "Fix A": where + smallest_fix(bug),
+        "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
+        **fix_facts(bug, recorded().results),
         "Its test": reach_of_test(bug),
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "On v0.7.8": bug.on_nodes,
@@ -276,8 +275,9 @@ def plan_lines() -> Iterator[str]:
     """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
     yield fill(
         "These are the complete repairs for Malachi, in the order in which to adopt them. Most bugs"
-        " also have a smaller fix, which `findings NAME` describes. Each repair"
-        " depends only on earlier ones. We checked them on the model, but they have never run in"
+        " also have a smaller fix, which `findings NAME` describes. Each repair depends only"
+        " on earlier ones, but release the first four together: fetch-topic alone makes"
+        " stale-end easier to trigger. We checked them on the model, but they have never run in"
         " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
         f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,

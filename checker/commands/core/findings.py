@@ -7,6 +7,7 @@ from shlex import quote
 
 import click
 
+from malachi_model.checker.commands.core.findings_fixes import check_fixes
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
 from malachi_model.checker.model.defects.defects import CORRECTED
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, assumption_named
@@ -19,8 +20,10 @@ from malachi_model.checker.model.findings.findings import (
     remedy_scopes,
     try_remedy,
 )
+from malachi_model.checker.model.findings.fix_options import change_sets_of
+from malachi_model.checker.model.findings.fix_results import recorded
 from malachi_model.checker.model.findings.holes import ASSUMED, Hole, hole_of
-from malachi_model.checker.model.findings.plan import PLAN
+from malachi_model.checker.model.findings.plan import PLAN, planned_repairs
 from malachi_model.checker.model.findings.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status, status_of
 from malachi_model.checker.model.scopes.naming import model_named
@@ -33,6 +36,7 @@ from malachi_model.checker.report.bug_reports import (
     run_lines,
     run_picture,
 )
+from malachi_model.checker.report.bug_tests import server_test
 from malachi_model.checker.report.checklist import checklist
 from malachi_model.checker.report.endings import (
     DOCUMENTED,
@@ -45,6 +49,7 @@ from malachi_model.checker.report.endings import (
 from malachi_model.checker.report.expectations import RecordResults, print_results
 from malachi_model.checker.report.exunit.elixir_files import exunit_files
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, find_harmful_run
+from malachi_model.checker.report.fix_reports import fixes_json
 from malachi_model.checker.report.hole_overview import (
     SUBJECTS,
     all_descriptions,
@@ -52,7 +57,6 @@ from malachi_model.checker.report.hole_overview import (
     description_lines,
     overview_lines,
     plan_lines,
-    planned_repairs,
 )
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
@@ -93,6 +97,14 @@ FINDINGS_AND_BUGS = "Each shows a bug or flaw, and a bug can have several."
     help="Print a report on one bug in Markdown, for Malachi's issue tracker. It sends nothing.",
 )
 @click.option(
+    "--fixes",
+    "checks_fixes",
+    is_flag=True,
+    help="Check each fix in the named bugs' reports on the model of today's Malachi: what it"
+    " closes, and whether it makes any run worse. One bug takes up to a minute, and all take"
+    " several. With --out, write the results to fix_results.json.",
+)
+@click.option(
     "--remedies",
     "are_closed",
     is_flag=True,
@@ -123,6 +135,7 @@ def findings(
     is_whole: bool,
     is_plan: bool,
     is_issue: bool,
+    checks_fixes: bool,
     are_closed: bool,
     is_account: bool,
     tests: Path | None,
@@ -141,6 +154,11 @@ def findings(
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
     forbid_json(modes, form)
+    if checks_fixes:
+        if any((*modes.values(), is_account, are_closed, is_whole)):
+            raise CommandError("--fixes goes only with --out and --format: leave out the others")
+        named = {bug.name: bug for bug in map(bug_named, names)}
+        return check_fixes([*named.values()], folder, form)
     if is_plan or is_issue:
         return show_plan(names, form) if is_plan else show_bug_report(names)
     if is_account:
@@ -246,6 +264,8 @@ def show_bug_or_hole(
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
         for line in scenario_lines(subject):
             say(line)
+        if change_sets_of([subject]):
+            say(f"Check its fixes again: malachi-model findings {subject.name} --fixes")
         say(f"As a report: malachi-model findings {subject.name} --issue")
 
 
@@ -319,17 +339,23 @@ def plan_json() -> dict[str, object]:
     }
 
 
+def bug_named(name: str) -> Bug:
+    """Return one of Malachi's bugs, or raise CommandError that says what else the name is."""
+    if (bug := BUGS.get(name.lower())) is not None:
+        return bug
+    first = select_findings([name])[0].name
+    if (shown := bug_shown_by(first)) is not None:
+        raise CommandError(f"{first} is a counterexample: name its bug, {shown.name}")
+    hole = hole_of(first)
+    why = status_of(hole).in_words if hole else "the result of a broken assumption"
+    raise CommandError(f"{name} needs no report: it is {why}", Exit.NOTHING)
+
+
 def show_bug_report(names: Sequence[str]) -> Exit:
     """Print the report on the one named bug, unless a search contradicts `today.toml`."""
     if len(names) != 1:
         raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
-    if (bug := BUGS.get(names[0].lower())) is None:
-        first = select_findings(names)[0].name
-        if (shown := bug_shown_by(first)) is not None:
-            raise CommandError(f"{first} is a counterexample: name its bug, {shown.name}")
-        hole = hole_of(first)
-        why = status_of(hole).in_words if hole else "the result of a broken assumption"
-        raise CommandError(f"{names[0]} needs no report: it is {why}", Exit.NOTHING)
+    bug = bug_named(names[0])
     runs, of_callers = search_with_todays_callers([status_of(bug.hole)] if bug.hole else [])
     _, of_runs = play_model_runs([bug])
     require_pass([*of_callers, *of_runs])
@@ -421,7 +447,8 @@ def list_exunit_tests(
         say(f"{each.finding} has no test. It is {each.in_words}")
     for bug in BUGS.values() if len(statuses) == len(STATUSES) else ():
         if bug.hole not in holes:
-            say(f"{bug.name:<20}no test: see `findings {bug.name} --issue`")
+            where = "its test is in its report" if server_test(bug) else "no ExUnit test"
+            say(f"{bug.name:<20}{where}: see `findings {bug.name} --issue`")
     if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
     said = (
@@ -456,13 +483,15 @@ def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[st
     needed = {step.name for each in bugs for step in planned_repairs(each)}
     return {
         "bugs": [bug_json(each) for each in bugs],
+        "fixes": fixes_json(bugs, recorded().results),
         "plan": [asdict(each) for each in PLAN.values() if each.name in needed],
     }
 
 
 def bug_json(bug: Bug) -> dict[str, object]:
     """Return a bug as a JSON object, without the fields that the released schema does not allow."""
-    return {name: value for name, value in asdict(bug).items() if name not in {"lines", "fix_in"}}
+    newer = {"lines", "fix_in", "needs_first", "harm_of_fix", "not_checked", "deviating_run"}
+    return {name: value for name, value in asdict(bug).items() if name not in newer}
 
 
 def status_json(status: Status) -> dict[str, object]:

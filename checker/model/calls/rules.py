@@ -454,6 +454,12 @@ class Rules(Calls):
     send_failover: Callable[..., Frontend] = today.send_failover
     sweeps_own_view: Callable[[int], bool] = today.sweeps_own_view
 
+    # Steps that only a local fix adds: see `findings/local_fixes.py`
+    refreshes_after_refusal: bool = False
+    """Whether a frontend begins a refresh when another's fence has refused its batch."""
+    clears_only_failed_copies: bool = False
+    """Whether a broker deletes a replaced copy only while that copy is marked as failed."""
+
     # Decisions that only a repair makes. None: the documented protocol has no such step.
     # `reference/repairs.py` has a function of the same name for each.
     is_as_planned: Callable[[Segment, Segment | None], bool] | None = None

@@ -178,6 +178,8 @@ def clearing_arrives(cluster: Cluster, segment_id: SegmentId, broker: Broker, mo
     if not cluster.is_delivered(broker, "delete its old copy of", segment_id):
         return
     is_obeyed = may_clear is None or may_clear(cluster.copies(segment_id).get(broker), move)
+    if cluster.rules.clears_only_failed_copies:
+        is_obeyed &= (segment_id, broker) in cluster.surroundings.damaged
     cluster.emit(Cleared(segment_id, broker, move, is_obeyed))
     if is_obeyed:
         cluster.remove(segment_id, (broker,))

@@ -15,6 +15,7 @@ from malachi_model.checker.model.cluster.cluster import (
     segment_entry,
 )
 from malachi_model.checker.model.cluster.leading import NOT_PRIMARY, route_to_leader
+from malachi_model.checker.model.cluster.refreshing import refresh
 from malachi_model.checker.model.cluster.situation import LETTERS, Lines, Situation, topic_suffix
 from malachi_model.checker.model.cluster.state import (
     POLICIES,
@@ -272,6 +273,8 @@ def batch_is_answered(
                 _hold_for_retry(cluster, segment_id, request)
             else:
                 _fail_produce(cluster, request, reply, is_overlapped=request.is_again)
+                if rules.refreshes_after_refusal:
+                    cluster.later(refresh)
         case _:
             cluster.front = rules.give_up(cluster.front, sent.range_id, sent.count)
             _fail_produce(cluster, request, reply)

@@ -1,7 +1,7 @@
 """The bugs that Malachi has today, with their places in its source: see `bugs.toml`."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.model.findings.holes import CAUSES, Hole, hole_of
@@ -45,6 +45,10 @@ class Bug:
     wrong_answer: str = ""
     no_run: str = ""
     fix_in: str = ""
+    needs_first: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    harm_of_fix: str = ""
+    not_checked: str = ""
+    deviating_run: str = ""
 
     @property
     def hole(self) -> Hole | None:

@@ -5,8 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.resources import files
 
+from malachi_model.checker.model.calls.repairs import with_dependencies
 from malachi_model.checker.model.calls.todays_rules import ADOPTED
-from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.findings.bugs import BUGS, Bug
 from malachi_model.checker.model.findings.repair_order import LISTED, STEPS
 from malachi_model.checker.model.findings.today import STATUSES
 
@@ -54,3 +55,14 @@ AFTERWARDS: str = LISTED["afterwards"]
 def repairs_after(steps: int) -> list[str]:
     """Return the repairs that Malachi already has, and those of the plan's first `steps` steps."""
     return [*ADOPTED, *list(PLAN)[:steps]]
+
+
+def planned_repairs(bug: Bug) -> list[PlannedRepair]:
+    """Return the steps of the plan that a bug needs, in their order."""
+    needed = with_dependencies(bug.repairs)
+    return [each for each in PLAN.values() if each.name in needed]
+
+
+def earlier_fixes(bug: Bug) -> list[Bug]:
+    """Return the bugs whose local fixes have to come before a bug's repairs."""
+    return [BUGS[name] for step in planned_repairs(bug) for name in step.after]

@@ -24,7 +24,7 @@ from malachi_model.checker.model.findings.bugs import (
     source_of,
 )
 from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.findings.plan import PLAN, repairs_after
+from malachi_model.checker.model.findings.plan import PLAN, planned_repairs, repairs_after
 from malachi_model.checker.model.findings.today import STATUSES, VERSION, status_of
 from malachi_model.checker.model.scopes.naming import model_named
 from malachi_model.checker.report import expectations
@@ -40,7 +40,6 @@ from malachi_model.checker.report.hole_overview import (
     model_commands,
     overview_lines,
     plan_lines,
-    planned_repairs,
     smallest_fix,
 )
 from malachi_model.checker.search.explore import search
@@ -138,7 +137,7 @@ def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_f
     assert all(step in report for step in bug.steps)
     assert first_option.endswith(smallest_fix(bug))
     assert "fetch-topic" not in first_option
-    assert "Recommendation: A" in report
+    assert "Recommendation: " in report
     assert bug.fix_in in bug.places or (bug.unrepaired and not bug.fix_in)
     assert bug.instead or len(planned_repairs(bug)) <= 1
 
@@ -205,13 +204,13 @@ def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
 def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
     assert bug_row(bug)[-1] == "none"
     assert bug.name in list(plan_lines())[-1]
-    assert facts_of(bug)["Larger fix"].startswith("We know no complete fix.")
+    assert facts_of(bug)["Fix B"].startswith("We know no complete fix.")
     assert "We know no complete fix." in bug_report(bug, None)
 
 
 def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
     for bug in (each for each in BUGS.values() if each.repairs and not each.fix):
-        text = facts_of(bug).get("Larger fix") or facts_of(bug)["Smallest fix"]
+        text = facts_of(bug).get("Fix B") or facts_of(bug)["Fix A"]
         places = [text.index(step.change) for step in PLAN.values() if step.name in bug.repairs]
 
         assert places == sorted(places), bug.name
@@ -230,7 +229,7 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
 
     printed = capsys.readouterr().out
     assert re.search(r"In the model +Its run is below", printed)
-    assert not re.search(r"findings short-set(?! --issue)", printed)
+    assert not re.search(r"findings short-set(?! --issue| --fixes)", printed)
 
 
 @pytest.mark.slow

@@ -101,7 +101,8 @@ def test_explain_gives_a_repair_its_step_and_its_needs_in_that_order():
 
 def test_a_bug_report_asks_for_its_changes_in_that_order():
     for bug in (each for each in BUGS.values() if each.repairs and each.instead):
-        own, _, before = bug_report(bug, None).partition("This builds on")
+        option = re.search(r"(?m)^\*\*B\. .*", bug_report(bug, None))[0]
+        own, _, before = option.partition("This builds on")
 
         assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)
         assert_in_order(re.findall(rf"the repair `{NAME}`", before))
