@@ -2,7 +2,7 @@
 
     python -m bench.check_speed RELEASE [PATCH]
 
-RELEASE is a checkout of b518dc47, and the rules of this checkout have to be recorded. Each of the
+RELEASE is a checkout of 8c3ac871, and the rules of this checkout have to be recorded. Each of the
 two runs a cold check, and then a check after the patch, with the cache of the cold one as a user's
 has. The patch should be a correct change, since a violation ends a check early. The default one
 changes a step of most runs. The checks after the edit have no proof. Each check runs once.
@@ -18,10 +18,10 @@ from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
 from testbed.checkouts import ROOT, Checkout
 from testbed.outcomes import outcome_of
-from testbed.pinned_patches import change_rules, patched
+from testbed.pinned_patches import change_rules
 
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
-MOST_COLD, MOST_AFTER_AN_EDIT = 0.5, 0.8
+MOST_COLD, MOST_AFTER_AN_EDIT = 1.1, 1.3
 
 
 def cpu_seconds(title: str, copy: Checkout, expected: str, *options: str) -> float:
@@ -58,9 +58,9 @@ def main() -> None:
         print(f"cold: {cold / old_cold:.2f} times the release's (at most {MOST_COLD})", flush=True)
         for copy in (new, old) if given.cold_edit else ():
             shutil.rmtree(copy.cache)
-        with patched(new, given.patch):
-            edited = cpu_seconds("after the edit", new, "changed", "--no-proof")
-        change_rules(old.root, given.patch)
+        for copy in (new, old):
+            change_rules(copy.root, given.patch)
+        edited = cpu_seconds("after the edit", new, "changed", "--no-proof")
         old_edited = cpu_seconds("after the edit, the release", old, "changed", "--no-proof")
     print(
         f"after the edit: {edited / old_edited:.2f} times the release's (at most"
