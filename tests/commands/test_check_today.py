@@ -60,6 +60,24 @@ def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
     assert not player.broken
 
 
+@pytest.mark.parametrize(("start", "waits"), [("f2 refreshes", False), ("f2 restarts", True)])
+def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, waits):
+    steps = (
+        "1: f1 produces a0 at once",
+        "2: f2 refreshes at once",
+        f"3: {start} at once, but the primary of r0 is mute",
+        "4: f1 rolls at once",
+        "5: f2 refreshes its view at once",
+        "6: the consumer reads through f2",
+    )
+    script = Script(callers="today", messages="apart", steps=steps)
+
+    player = TODAY.sampler().new_player(1, script).play_script()
+
+    assert not player.broken
+    assert bool(player.callers.cursors) != waits
+
+
 @pytest.mark.slow
 @pytest.mark.long_except("foreign-append")
 @pytest.mark.parametrize("patch", MISTAKES, ids=lambda patch: patch.stem)

@@ -5,11 +5,12 @@ Today's Malachi follows the documented rules of the mode `raft`, with fixes of i
 
 from collections.abc import Collection
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs, rules_with
-from malachi_model.checker.model.calls.rules import RAFT, Changes, Rules, with_changes
+from malachi_model.checker.model.calls.rules import RAFT, Changes, Function, Rules, with_changes
 from malachi_model.reference import today
+from malachi_model.reference.repairs import await_the_mark
 
 ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
 """The repairs that the model of today's Malachi has. Malachi has `listed-replicas` only in part."""
@@ -21,18 +22,26 @@ SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_
 `drop_stale_active_segments` may do so too, and is handled separately.
 """
 
+
+def _recover_or_await_mark(recover_mark: Function, seed: Function, *given: object) -> object:
+    """[TDY-13] Let a range wait for its mark as in REP-6, but only where the leader measures it.
+
+    The other nodes never ask for a mark, so they must not wait for one.
+    """
+    return recover_mark(partial(await_the_mark, seed), *given)
+
+
 HORIZON: Changes = {
-    **{
-        name: REPAIRS["read-horizon"].changes[name]
-        for name in ("adopt_offsets", "produce", "seed_unrecovered_range")
-    },
+    **{name: REPAIRS["read-horizon"].changes[name] for name in ("adopt_offsets", "produce")},
+    "recover_mark": _recover_or_await_mark,
     "read_consume": today.consume_to_the_horizon,
     **dict.fromkeys((*SEATING, "drop_stale_active_segments"), today.copy_counters_to_durable),
 }
 """Malachi's own version of the repair `read-horizon`, which serves only durable records.
 
-It differs from the repair in three ways. A recovery raises the offset counter to the primary's end,
+It differs from the repair in four ways. A recovery raises the offset counter to the primary's end,
 without asking a majority. A seal sets the range's durable offset. Only `read_consume` is bounded.
+A node that knows a range's end keeps it when the primary is mute, even without a mark (RFR-23).
 """
 FIXES: Changes = {
     "bring": today.keep_view_if_refused,
