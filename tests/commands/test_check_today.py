@@ -6,7 +6,9 @@ import pytest
 
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, TODAY
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.calls.rules import with_changes
 from malachi_model.checker.model.cluster.settings import Script
+from malachi_model.checker.model.sampling.rule_invariants import TracedPlayer
 from malachi_model.checker.model.sampling.shrinking import script_of
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import ROOT, Checkout
@@ -76,6 +78,20 @@ def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, wai
 
     assert not player.broken
     assert bool(player.callers.cursors) != waits
+
+
+def sending_only_the_seal(send_failover, heal, front, plan, tell):
+    return send_failover(heal, front, plan[:1], tell)
+
+
+def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apart():
+    steps = ("1: f1 produces a0 at once", "2: b1 stops", "3: f2 fails over at once")
+    script = Script(callers="today", frontends=3, brokers=3, replicas=3, steps=steps)
+    rules = TODAY.sampler().rules
+    wrong = with_changes(rules, {"send_failover": sending_only_the_seal})
+
+    assert not TracedPlayer(script, rules).play_script().broken
+    assert TracedPlayer(script, wrong).play_script().broken == {"a_failover_puts_the_holder_first"}
 
 
 @pytest.mark.slow

@@ -25,7 +25,7 @@ from malachi_model.checker.model.invariants.run_history import Instant
 from malachi_model.checker.model.invariants.subjects import commands_in, is_unanswered
 from malachi_model.checker.model.promises.happenings import Applied, Copied
 from malachi_model.reference.calling import PendingRead
-from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.store import NO_QUORUM
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
@@ -190,6 +190,33 @@ class Traced(Cluster):
             asking = Asking(segment_id, tuple(dict(ends)), failed, ends)
             self._decided.append(("failover_plan", {"segment": segment_id, "asking": asking}))
         return original(*given)
+
+    def send_as_one_event(
+        self,
+        send_failover: Function,
+        heal: Function,
+        front: Frontend,
+        plan: tuple[Command, ...],
+        tell: CommandFun,
+    ) -> Frontend:
+        """[TDY-16] Send a failover's commands one by one, but record them as a single heal.
+
+        The invariants of a failover compare the states before its first command and after its last.
+        """
+        args: dict[str, tuple[Command, ...]] = {"commands": ()}
+        replies: list[CommandReply] = []
+
+        def send_one(before: Frontend, commands: tuple[Command, ...], *given: object) -> Answered:
+            args["commands"] += commands
+            after, reply = heal(before, commands, *given)
+            replies.append(reply)
+            return after, reply
+
+        def send_all() -> Answered:
+            after = send_failover(send_one, front, plan, tell)
+            return after, next((each for each in replies if each != OK), OK)
+
+        return self._run_and_record("apply_heal_reply", front, args, None, send_all)[0]
 
     def _traced_orphan_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
         """Return the plan that seals fenced heads, and keep their ends for later events."""

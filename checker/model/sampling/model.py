@@ -48,7 +48,7 @@ def model_of_run(
     space.add_verdicts(partial(rule_verdicts, script, rules, unexcused, forbidden=forbidden))
     tolerance = tolerance.not_tolerating(unexcused)
     # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
-    in_force = laws_in_force(rules.repairs, script.callers)
+    in_force = laws_in_force(rules.repairs)
     of_rules = {name: all_invariants()[name] for name in sorted(in_force)}
     bounds = script.in_words(faults=0)  # the search adds no fault to those in the steps
     return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from functools import cache
 
-from malachi_model.checker.model.calls.rules import Rules
+from malachi_model.checker.model.calls.rules import Rules, with_changes
 from malachi_model.checker.model.cluster.events import Traced
 from malachi_model.checker.model.cluster.ordered import RuleVerdicts
 from malachi_model.checker.model.cluster.settings import Script
@@ -68,8 +68,6 @@ REPLACED: Mapping[str, tuple[str, ...]] = {
     "write-back": ("a_fence_answers_where_the_log_ends",),
 }
 """For each repair, the invariants that describe what it changes. Its own take their place."""
-REPLACED_TODAY = ("a_failover_puts_the_holder_first",)
-"""[TDY-16] It expects the seal and the new primary in one call, and today's Malachi makes two."""
 OF_LISTED_COPIES = (
     "no_copy_goes_that_the_control_plane_names",
     "a_sealed_length_is_what_closing_answered",
@@ -78,10 +76,9 @@ OF_LISTED_COPIES = (
 
 
 @cache
-def laws_in_force(repairs: frozenset[str], callers: str = "documented") -> frozenset[str]:
+def laws_in_force(repairs: frozenset[str]) -> frozenset[str]:
     """Return the names of the documented rules' invariants that these repairs do not replace."""
-    kept = invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
-    return kept.difference(REPLACED_TODAY) if callers == "today" else kept
+    return invariants_of_rules().difference(*(REPLACED.get(each, ()) for each in repairs))
 
 
 def exemptions(repairs: frozenset[str]) -> dict[str, Test]:
@@ -141,12 +138,14 @@ class TracedPlayer(Player, Traced):
         forbidden: frozenset[str] = frozenset(),
     ) -> None:
         super().__init__(script, rules, without)
+        if self.setup.is_today:
+            self.rules = with_changes(self.rules, {"send_failover": self.send_as_one_event})
         self._unexcused = unexcused
         self._forbidden = forbidden | ABSENT_HOLES if self.setup.is_today else forbidden
         self._judge = RunJudge("raft", POLICIES, judges_harm=False)
         self._judge.history.position_fun = self.setup.options.position_fun
         # The judge skips invariants that it has seen violated, so this turns off the replaced ones.
-        in_force = laws_in_force(rules.repairs, script.callers)
+        in_force = laws_in_force(rules.repairs)
         self._judge.broken |= {
             invariant for name, invariant in all_invariants().items() if name not in in_force
         }
