@@ -70,14 +70,14 @@ def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, wai
         f"3: {start} at once, but the primary of r0 is mute",
         "4: f1 rolls at once",
         "5: f2 refreshes its view at once",
-        "6: the consumer reads through f2",
+        "6: consumer 9 reads through f2",
     )
     script = Script(callers="today", messages="apart", steps=steps)
 
     player = TODAY.sampler().new_player(1, script).play_script()
 
     assert not player.broken
-    assert bool(player.callers.cursors) != waits
+    assert any(who == "consumer 9" for who, _ in player.callers.cursors) != waits
 
 
 def sending_only_the_seal(send_failover, heal, front, plan, tell):

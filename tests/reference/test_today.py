@@ -139,12 +139,12 @@ def test_a_range_waits_until_its_end_and_its_mark_are_known():
     wait, marked = cluster.rules.seed_unrecovered_range, cluster.frontend("f1")
     unmarked = replace(marked, durable=Map())
 
-    waiting = today.recover_mark(wait, unmarked, R0, None)
+    waiting = cluster.rules.recover_mark(wait, unmarked, R0, None)
 
     assert R0 in waiting.unrecovered
-    assert today.recover_mark(wait, waiting, R0, 2) == waiting
-    assert today.recover_mark(wait, unmarked, R0, 2) == marked
-    assert today.recover_mark(wait, marked, R0, 1) == marked
+    assert cluster.rules.recover_mark(wait, waiting, R0, 2) == waiting
+    assert cluster.rules.recover_mark(wait, unmarked, R0, 2) == marked
+    assert cluster.rules.recover_mark(wait, marked, R0, 1) == marked
 
 
 @pytest.mark.parametrize(
