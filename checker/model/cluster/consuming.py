@@ -60,7 +60,11 @@ def _consume_lines(now: Situation) -> Lines:
 
 
 def _unless_today(offers: Callable[[Situation], Iterable[str]]) -> Callable[[Situation], Lines]:
-    """Return the `offers` of a read that no client of today's Malachi can make."""
+    """Return the `offers` of a read that no client of today's Malachi can make.
+
+    Its clients only consume. The other reads ignore the horizon (TDY-5), so they would show harm
+    that no client can suffer.
+    """
     return lambda now: iter(() if now.setup.is_today else offers(now))
 
 

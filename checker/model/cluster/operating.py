@@ -240,7 +240,8 @@ def _move_lines(now: Situation) -> Lines:
     """Yield the lines that give a head other replicas, or a sealed segment another primary.
 
     This command copies nothing, so no operator takes a replica from a sealed segment with it, or
-    makes a short copy the primary. In today's Malachi, only failovers and healing send it.
+    makes a short copy the primary. In today's Malachi, no client or operator can send it: only
+    failovers, healing and the scrubber do, and the scrubber is not modelled.
     """
     if now.setup.is_today:
         return
