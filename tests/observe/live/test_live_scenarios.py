@@ -16,7 +16,11 @@ from junitparser import JUnitXml
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.observe import live_runner
 from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.findings.fix_options import recommended_option
+from malachi_model.checker.model.findings.fix_results import recorded
+from malachi_model.checker.model.findings.local_fixes import todays_rules_with
 from malachi_model.checker.observe.live import fault_commands
+from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.demo.servers import Demo
 from malachi_model.checker.observe.live.scenarios import files
 from malachi_model.checker.observe.live.scenarios.steps import describe_step
@@ -130,6 +134,22 @@ def test_the_demo_with_the_repair_does_not_show_the_bug(name, generation, on_dem
 
     assert (code, report["result"]) == (Exit.OK, "not shown")
     assert len(report["runs"]) == 1 + files.load_scenario(name).tries
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", CLOSED_BY)
+def test_a_scenario_says_truly_whether_it_can_confirm_the_recommended_fix(
+    name, on_demo, monkeypatch
+):
+    option = recommended_option(BUGS[name], recorded().results)
+    rules = todays_rules_with(option.with_prerequisites if option else ())
+    monkeypatch.setattr(servers, "demo_rules", lambda *_: rules)
+
+    _, report = on_demo(name)
+
+    ability = "can" if report["result"] == "not shown" else "cannot"
+    assert report["fix"].startswith(f"This scenario {ability} confirm"), report["reason"]
+    assert ("ends undecided" in report["fix"]) == (report["result"] == "undecided")
 
 
 @pytest.mark.slow

@@ -68,7 +68,7 @@ SECONDS = Shape(
 )
 COUNT = _integer(1, MOST)
 SHAPES: Mapping[str, Shape] = {
-    **dict.fromkeys(("title", "setup", "key", "read", "fault", "undo"), STRING),
+    **dict.fromkeys(("title", "setup", "fix", "key", "read", "fault", "undo"), STRING),
     **dict.fromkeys(("unacknowledged", "stops", "shows"), FLAG),
     **dict.fromkeys(("quiet", "within"), SECONDS),
     **dict.fromkeys(("nodes", "tries"), COUNT),

@@ -22,6 +22,8 @@ def report_lines(experiment: Experiment) -> Iterator[str]:
     yield f"tested: {last.result.demo or ', '.join(ran.nodes)}, client protocol {ran.generation}"
     if not last.result.demo:
         yield f"set-up: {scenario.setup}"
+    if scenario.fix:
+        yield f"after a fix: {scenario.fix}"
     yield f"the steps of {last.phrase}:"
     yield from _step_lines(scenario, last.course.taken)
     for played in experiment.runs:
@@ -52,6 +54,7 @@ def json_report(experiment: Experiment) -> dict[str, object]:
     return {
         "scenario": experiment.scenario.name,
         "setup": experiment.scenario.setup,
+        "fix": experiment.scenario.fix or None,
         "result": experiment.answer,
         "reason": experiment.reason,
         "problems": experiment.problems,

@@ -99,6 +99,8 @@ class Scenario:
     """The least number of nodes; the exact number if a step aims at a follower."""
     tries: int = 1
     """How often the trial is played before the bug counts as not shown."""
+    fix: str = ""
+    """Whether the scenario can confirm the recommended fix of its bug, in words."""
 
     def steps_of(self, variant: Variant) -> Iterator[tuple[int, AnyStep]]:
         """Yield the steps of a variant, each with its number in the file."""
