@@ -184,7 +184,7 @@ def _with_large_defect(defect: dict[str, str], copy: Checkout) -> AbstractContex
     return _with_blind_defect(large_defects.source_edit(defect), copy)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class DefectiveSampler(ClusterSampler):
     """Plays the random runs with one function replaced."""
 
@@ -248,7 +248,7 @@ def _breaks_in_scope(bug: Bug, scope: Scope) -> bool:
 def _breaks_in_run(bug: Bug, protocol: Protocol, seed: int) -> bool:
     sampler, tally = protocol.sampler(), Tally()
     if bug.defect is not None:
-        sampler = DefectiveSampler(frozenset(protocol.repairs), bug.defect)
+        sampler = DefectiveSampler(frozenset(protocol.repairs), defect=bug.defect)
     (sample,) = Campaign(protocol, range(seed, seed + 1)).samples()
     is_of_check = seed in protocol.seeds(Level.QUICK)
     sampler.count_run(sample.played_seeds()[0] if is_of_check else seed, tally)

@@ -75,6 +75,8 @@ def _entries(name: str, value: Hashable) -> Entries:
             yield "damaged copies", _joined(damaged)
         case int():
             yield f"{name} left", value
+        case _:
+            pass
 
 
 def _frontend_entries(name: str, front: Frontend) -> Entries:

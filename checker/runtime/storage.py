@@ -89,7 +89,7 @@ class StoredList(Sequence[Any]):
     def __hash__(self) -> int:
         return hash(tuple(self))
 
-    def index(self, value: object, *bounds: int) -> int:  # type: ignore[override] # as in a tuple
+    def index(self, value: object, *bounds: int) -> int:
         """Return the index of the first item that equals a value."""
         return tuple(self).index(value, *bounds)
 
@@ -257,7 +257,8 @@ def _is_long_list(path: bytes, kind: Kind) -> bool:
 
 
 def _is_divided(kind: Kind) -> bool:
-    return kind in DIVIDED_CLASSES or kind == SEGMENTS or get_origin(kind) is Map
+    origin: object = get_origin(kind)
+    return kind in DIVIDED_CLASSES or kind == SEGMENTS or origin is Map
 
 
 def _entry_types(kind: Kind) -> tuple[Kind, ...]:
