@@ -11,7 +11,7 @@ from textwrap import dedent, fill
 
 from malachi_model.checker.model.findings.bugs import FIRST, REPOSITORY, Bug, source_of
 from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.fix_options import options_of, why_unsafe
+from malachi_model.checker.model.findings.fix_options import change_sets_of, options_of, why_unsafe
 from malachi_model.checker.model.findings.fix_results import recorded
 from malachi_model.checker.model.findings.plan import planned_repairs
 from malachi_model.checker.model.findings.today import Status, status_of
@@ -21,7 +21,13 @@ from malachi_model.checker.report.expectations import expectation_of
 from malachi_model.checker.report.explanations import explain_finding
 from malachi_model.checker.report.exunit.elixir_files import HELPER, exunit_test
 from malachi_model.checker.report.exunit.todays_runs import HarmfulRun
-from malachi_model.checker.report.fix_reports import option_verdict, recommendation, what_was_tried
+from malachi_model.checker.report.fix_reports import (
+    cases_in_words,
+    option_verdict,
+    pull_request_sentences,
+    recommendation,
+    what_was_tried,
+)
 from malachi_model.checker.report.hole_overview import (
     NEW_COMMANDS,
     NO_REPAIR,
@@ -59,11 +65,19 @@ def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
         reach_of_test(bug),
         *_test_paragraphs(bug, run),
         *_model_paragraphs(bug),
+        *_fix_check_paragraphs(bug),
         "## PR",
         *("**Branch**", _code_block(f"fix/{bug.name}")),
-        *("**Description**", _code_block(f"Fix: {bug.title[0].lower()}{bug.title[1:]}.")),
+        *("**Description**", _code_block(_description(bug))),
     ]
     return "\n\n".join(blocks)
+
+
+def _description(bug: Bug) -> str:
+    """Return the description of the pull request that fixes a bug."""
+    title = f"Fix: {bug.title[0].lower()}{bug.title[1:]}."
+    body = " ".join(pull_request_sentences(bug, recorded().results))
+    return f"{title}\n\n{fill(body, WIDTH, break_on_hyphens=False)}"
 
 
 def _code_block(text: str, language: str = "") -> str:
@@ -118,17 +132,20 @@ def _fix_options(bug: Bug) -> Iterator[str]:
     elif larger := larger_fix(bug):
         options.append(("A larger fix.", larger))
     results = recorded().results
+    unsafe = [it.letter for it in options_of(bug) if it.changes and results[it.alone].harms]
+    if cases := cases_in_words(bug):
+        yield cases
     for option, (heading, text) in zip(options_of(bug), options, strict=True):
-        yield f"**{option.letter}. {heading}** {text}"
+        warning = " Unsafe alone." if option.letter in unsafe else ""
+        yield f"**{option.letter}. {heading}{warning}** {text}"
         yield f"*In our model.* {option_verdict(option, results, has_ids=False)}"
+    if reason := why_unsafe(bug):
+        yield f"*Why {' and '.join(unsafe)} {'are' if unsafe[1:] else 'is'} unsafe alone.* {reason}"
     last_letter = "ABC"[len(options)]
     yield f"**{last_letter}. Do nothing.** That costs no work, and leaves this: {bug.harm}."
-    if reason := why_unsafe(bug):
-        yield reason
     yield f"Recommendation: {recommendation(bug, results)}"
     if tried := what_was_tried(bug, results, has_ids=False):
-        yield f"{tried} This command repeats the check, and prints a run of each unsafe option:"
-        yield _code_block(f"malachi-model findings {bug.name} --fixes", "sh")
+        yield tried
 
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
@@ -162,19 +179,21 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
 
 
 def _model_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the commands that show a bug in the model, and that its repairs end it there."""
-    if bug.hole:
-        repairs = "+".join(each.name for each in planned_repairs(bug))
-        yield (
-            "Our model checker shows the bug in a model of Malachi. The second command shows that"
-            f" option {'B' if larger_fix(bug) else 'A'} ends it there:"
-        )
-        commands = [f"findings {bug.name}", f"check {status_of(bug.hole).scope},repairs={repairs}"]
-    elif commands := model_commands(bug):
+    """Yield the commands that show a bug in the model."""
+    if commands := [f"findings {bug.name}"] if bug.hole else model_commands(bug):
         yield "Our model checker shows the bug in a model of Malachi:"
-    else:
-        return
-    yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
+        yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
+
+
+def _fix_check_paragraphs(bug: Bug) -> Iterator[str]:
+    """Yield the command that checks a bug's options, and what its verdict means."""
+    if change_sets_of([bug]):
+        yield (
+            "This command repeats our check of the options, alone and with what they need first,"
+            " and prints a run of each unsafe one. Its PASS means that the results are those in"
+            " this report, and not that every option is safe:"
+        )
+        yield _code_block(f"malachi-model findings {bug.name} --fixes", "sh")
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:

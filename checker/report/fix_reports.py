@@ -11,6 +11,7 @@ from malachi_model.checker.model.findings.fix_options import (
     closed_and_open,
     options_of,
     recommended_option,
+    scripts_of,
     untried_findings,
     why_unsafe,
 )
@@ -42,8 +43,31 @@ def _case_name(bug: Bug, case: str, *, has_ids: bool) -> str:
     """Name a case after its script. A report for Malachi's maintainers has no ids of ours."""
     if case == bug.name:
         return "the bug's example"
-    script = cases_of(bug)[case].partition(":")[0].removeprefix("client-")
+    script = scripts_of(bug)[case]
     return f"{case} `{script}`" if has_ids and bug.hole else f"`{script}`"
+
+
+def cases_in_words(bug: Bug) -> str:
+    """Return what the names of a bug's cases mean, or nothing if no verdict uses such a name."""
+    scripts = scripts_of(bug)
+    if not (scripts and change_sets_of([bug])):
+        return ""
+    names = ", ".join(f"`{each}`" for each in scripts.values())
+    first = cases_of(bug)[next(iter(scripts))]
+    return (
+        "A case is a script for our model that triggers the bug in one way. This bug has"
+        f" {counted(len(scripts), 'case')}: {names}. To see a case's run, put its name into"
+        f" `malachi-model check {first}`."
+    )
+
+
+def _contents_sentence(option: FixOption) -> str:
+    """Say which changes are checked as an option."""
+    if option.changes == (option.bug.name,):
+        where = f"local fix in `{option.bug.fix_in}`" if option.bug.fix_in else "workaround"
+        return f"Option {option.letter} is the {where}."
+    verb = "includes what it builds on, so it is" if option.changes[1:] else "is"
+    return f"Option {option.letter} {verb} {_changes_in_words(option.changes)}."
 
 
 def _result_sentences(bug: Bug, result: FixResult, *, has_ids: bool) -> Iterator[str]:
@@ -69,7 +93,8 @@ def option_verdict(option: FixOption, results: Results, *, has_ids: bool = True)
     if option.not_checked:
         return f"Not checked, because {option.not_checked}."
     bug = option.bug
-    sentences = ["Checked alone:", *_result_sentences(bug, results[option.alone], has_ids=has_ids)]
+    sentences = [_contents_sentence(option), "Checked with no other change:"]
+    sentences += _result_sentences(bug, results[option.alone], has_ids=has_ids)
     if option.needs_first:
         sentences.append(f"Before it or with it, adopt {_changes_in_words(option.needs_first)}.")
         sentences.append("Checked with that:")
@@ -91,7 +116,21 @@ def recommendation(bug: Bug, results: Results) -> str:
     closed, left = closed_and_open(bug, results[option.with_prerequisites])
     if left:
         said += f" It closes only {len(closed)} of the bug's {len(closed) + len(left)} cases."
+    if untried := untried_findings(bug):
+        said += f" We did not try it on {counted(len(untried), 'further variant')} of the bug."
     return said
+
+
+def pull_request_sentences(bug: Bug, results: Results) -> Iterator[str]:
+    """Yield which option a pull request applies, and what has to be merged first."""
+    option = recommended_option(bug, results)
+    if option is None:
+        yield f"Recommended option: {recommendation(bug, results)}"
+        return
+    yield f"This applies option {option.letter}. {_contents_sentence(option)}"
+    if option.needs_first:
+        first = _changes_in_words(option.needs_first)
+        yield f"It is unsafe alone. Before it or with it, merge {first}."
 
 
 def what_was_tried(bug: Bug, results: Results, *, has_ids: bool = True) -> str:
@@ -108,14 +147,20 @@ def what_was_tried(bug: Bug, results: Results, *, has_ids: bool = True) -> str:
         " option added no loss, wrong answer or lasting outage there, which is no proof."
     )
     if untried := untried_findings(bug):
-        names = ", ".join(untried) if has_ids else counted(len(untried), "further variant")
-        said += f" For lack of a script, we did not try {names} of this bug."
+        said += (
+            f" We did not try {counted(len(untried), 'further variant')} of this bug, which a fix"
+            " may leave open. The check needs a script that makes the calls as today's Malachi"
+            " does, and our model shows such a variant only in the documented protocol."
+        )
+        if has_ids:
+            said += f" `malachi-model findings {bug.name} --all` describes {', '.join(untried)}."
     return said
 
 
 def fix_facts(bug: Bug, results: Results) -> dict[str, str]:
     """Return the paragraphs on the check of a bug's fixes, by heading."""
     facts = {
+        "Cases": cases_in_words(bug),
         **{f"Check of {it.letter}": option_verdict(it, results) for it in options_of(bug)},
         "Why unsafe": why_unsafe(bug),
         "Recommended": recommendation(bug, results),

@@ -169,7 +169,7 @@ def larger_fix(bug: Bug) -> str:
     own = [step for step in planned_repairs(bug) if step.name in bug.repairs]
     sentences = [
         f"The repair `{step.name}` changes {_code_list(step.places)}. {step.change}"
-        f" Its cost: {step.cost}."
+        f" Its running cost, safety aside: {step.cost}."
         for step in own
     ]
     before = [f"the fix of {each.name}" for each in earlier_fixes(bug)]

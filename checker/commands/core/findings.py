@@ -20,7 +20,7 @@ from malachi_model.checker.model.findings.findings import (
     remedy_scopes,
     try_remedy,
 )
-from malachi_model.checker.model.findings.fix_options import change_sets_of
+from malachi_model.checker.model.findings.fix_options import cases_of, change_sets_of, scripts_of
 from malachi_model.checker.model.findings.fix_results import recorded
 from malachi_model.checker.model.findings.holes import ASSUMED, Hole, hole_of
 from malachi_model.checker.model.findings.plan import PLAN, planned_repairs
@@ -307,11 +307,22 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
     variants |= {hole.name: [*hole.variants] for hole in HOLES}
     wanted = [each for name in names for each in variants.get(name.lower(), (name,))]
     for name in (each for each in wanted if finding_named(each) is None):
+        forbid_script_name(name)
         known = [*SUBJECTS, *(word for each in FINDINGS for word in (each.name, each.title))]
         spelled = name.upper() if name[1:].isdecimal() else name
         raise unknown_name("bug or counterexample", spelled, known, "malachi-model findings --all")
     found = (finding_named(each) for each in wanted)
     return tuple({each.name: each for each in found if each}.values()) if names else tuple(FINDINGS)
+
+
+def forbid_script_name(name: str) -> None:
+    """Raise CommandError with the command that shows it, if `name` is a case of some bug."""
+    for bug in BUGS.values():
+        for case, script in scripts_of(bug).items():
+            if script == name.lower().removeprefix("client-"):
+                said = f"{name} is a script that triggers the bug {bug.name}"
+                command = f"malachi-model check {cases_of(bug)[case]}"
+                raise CommandError(f"{said}: `{command}` shows its run")
 
 
 def show_plan(names: Sequence[str], form: Format = "text") -> Exit:

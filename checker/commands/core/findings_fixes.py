@@ -17,14 +17,17 @@ from malachi_model.checker.model.findings.fix_results import (
     ChangeSet,
     FixRecord,
     FixResult,
+    Harm,
     name_of,
     recorded,
 )
 from malachi_model.checker.model.findings.local_fixes import todays_rules_with
-from malachi_model.checker.model.findings.paired_runs import HarmPlayer, Logged
+from malachi_model.checker.model.findings.paired_runs import HarmPlayer, Logged, harms_of
+from malachi_model.checker.model.promises.harm import broken_invariants
+from malachi_model.checker.report.answer_harm import describe_answer
 from malachi_model.checker.report.endings import end_with_json, end_with_verdict, interrupted_items
 from malachi_model.checker.report.fix_reports import fix_facts, fixes_json, harms_in_words
-from malachi_model.checker.report.hole_overview import fact_lines
+from malachi_model.checker.report.hole_overview import fact_lines, smallest_fix
 from malachi_model.checker.report.notation import script_text
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
@@ -100,7 +103,8 @@ def _item_of(option: FixOption, results: Results, *, is_named: bool) -> Item:
 def _bug_lines(bug: Bug, results: Results) -> Iterator[str]:
     """Yield the results of a bug's options, and the worst run of each that is unsafe."""
     yield f"{bug.name}: {bug.title}"
-    yield from fact_lines(fix_facts(bug, results))
+    yield from fact_lines({"Fix A": smallest_fix(bug), **fix_facts(bug, results)})
+    yield f"   Each option in full: malachi-model findings {bug.name}"
     for option in options_of(bug):
         for changes in (each for each in option.change_sets if results[each].harms):
             how = "alone" if changes == option.alone else "with what it needs first"
@@ -136,7 +140,19 @@ def _compared_lines(example: str, changes: ChangeSet) -> Iterator[str]:
         elif index < len(script.steps):
             yield f"{line}: {_outcome(step)}" if step.outcome or step.broken else line
     yield f"With the fix, {harms_in_words(fixed.harms)}."
+    yield from _harm_details(fixed)
     yield f"Without it, {harms_in_words(today.harms)}."
+    yield from _harm_details(today)
+
+
+def _harm_details(player: HarmPlayer) -> Iterator[str]:
+    """Yield a line on the answer that shows a run's worst harm, such as which record it lacks."""
+    worst = next((harm for harm in Harm if harm in player.harms), None)
+    for answer in player.first_answers[worst] if worst else ():
+        for invariant in sorted(broken_invariants([answer])):
+            if worst in harms_of([invariant], is_audit=True):
+                yield f"     Here, {describe_answer(answer, invariant)}."
+                return
 
 
 def _outcome(step: Logged) -> str:

@@ -71,6 +71,15 @@ def cases_of(bug: Bug) -> dict[str, str]:
     return {script: f"{script}:callers=today" for script in bug.scripts}
 
 
+def scripts_of(bug: Bug) -> dict[str, str]:
+    """Return the short name of each case that is a listed script, such as `losing-seal` for F8."""
+    return {
+        case: scope.partition(":")[0].removeprefix("client-")
+        for case, scope in cases_of(bug).items()
+        if case != bug.name
+    }
+
+
 def closed_and_open(bug: Bug, result: FixResult) -> tuple[list[str], list[str]]:
     """Return the cases of a bug that some changes close, and those that they leave open."""
     closed = [case for case in cases_of(bug) if case in result.closes]

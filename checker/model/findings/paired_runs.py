@@ -10,10 +10,10 @@ The runs are the usual random runs, and those of `paired_search`. Neither knows 
 Each run ends with the *audit*, in which the faults have stopped and every client has to be served.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.model.cluster.auditing import demand_service
@@ -27,6 +27,9 @@ from malachi_model.checker.model.sampling.drawing import Drawer
 from malachi_model.checker.model.sampling.mixes import draw_cluster
 from malachi_model.checker.model.sampling.player import Player, play_as
 from malachi_model.checker.model.sampling.shrinking import ScriptShrinker, script_of
+
+if TYPE_CHECKING:
+    from malachi_model.spec.answers import Answer
 
 MOST_NODES = 3
 """The largest cluster of a random run. Each further node makes the audit much longer."""
@@ -77,6 +80,8 @@ class HarmPlayer(Player):
         super().__init__(script, rules)
         self.harms: Harms = frozenset()
         self.log: list[Logged] = []
+        self.first_answers: dict[Harm, Sequence[Answer]] = {}
+        """For each kind of harm, what clients were told in the step that first did it."""
         self._is_service_due = False
 
     def emit(self, happening: Happening) -> None:
@@ -89,6 +94,8 @@ class HarmPlayer(Player):
         self.log.append(Logged(self.current, said, self.broken))
         self._is_service_due |= self.is_audited or task.name == demand_service.__name__
         self.harms |= harms_of(self.broken, is_audit=self._is_service_due)
+        for harm in self.harms:
+            self.first_answers.setdefault(harm, self.answers)
         if Harm.LOSS not in self.harms:
             self.broken = frozenset()
         return sent

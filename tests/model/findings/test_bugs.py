@@ -401,7 +401,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
     assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
-    codes = [0, 0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
+    codes = [0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
     assert "holds except for" not in capsys.readouterr().out
 

@@ -1,6 +1,7 @@
 """What the reports say of each fix is what the check of that fix finds."""
 
 import json
+import re
 import tomllib
 from dataclasses import replace
 
@@ -23,6 +24,8 @@ from malachi_model.checker.model.findings.fix_options import (
     change_sets_of,
     options_of,
     recommended_option,
+    scripts_of,
+    untried_findings,
     why_unsafe,
 )
 from malachi_model.checker.model.findings.fix_results import FixResult, Harm, name_of, recorded
@@ -141,6 +144,34 @@ def test_the_bug_reports_and_the_site_have_the_verdict_on_each_option():
         assert option_verdict(option, RESULTS).replace("`", "") in site
 
 
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda it: it.name)
+def test_a_report_keeps_its_warnings_from_the_plan_to_the_pull_request(bug):
+    plan, verification, request = re.split("## Verification|## PR", bug_report(bug, None))
+    options = plan.partition("Do nothing")[0]
+
+    assert "repairs=" not in verification
+    assert (f"{bug.name} --fixes" in verification) == bool(change_sets_of([bug]))
+    assert (f"unsafe alone.* {why_unsafe(bug)}" in options) == bool(why_unsafe(bug))
+    if chosen := recommended_option(bug, RESULTS):
+        assert all(f"`{name}`" in request for name in chosen.with_prerequisites - {bug.name})
+        assert ("We did not try it on" in plan) == bool(untried_findings(bug))
+        assert all(f"`{name}`" in plan.partition("**A.")[0] for name in scripts_of(bug).values())
+
+
+def test_a_verdict_begins_with_all_changes_of_its_option():
+    for option in OPTIONS:
+        opening = option_verdict(option, RESULTS).partition("Checked")[0]
+        assert all(f"`{name}`" in opening for name in option.alone - {option.bug.name})
+
+
+def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
+    assert run(["findings", "losing-seal"]) == 2
+    command = re.search("`malachi-model (.*)`", capsys.readouterr().err)[1]
+
+    assert run(command.split()) == 1
+    assert "rec-" in capsys.readouterr().out
+
+
 def test_the_manual_names_the_options_that_are_unsafe_alone():
     page = (ROOT / "docs/reference/holes.md").read_text("utf-8")
     unsafe = [it for it in OPTIONS if it.changes and RESULTS[it.alone].harms]
@@ -167,6 +198,16 @@ def test_the_command_names_what_a_fix_leaves_open_and_prints_its_harm(capsys, go
     assert "leaves F8" in " ".join(printed.partition("Check of B")[0].split())
     assert "Without it, no client is harmed" in printed
     golden("findings", printed)
+
+
+@pytest.mark.usefixtures("known_results")
+@pytest.mark.parametrize("name", ["expired-range", "refused-command", "counter-off-edge"])
+def test_a_run_that_loses_a_record_names_it(name, capsys):
+    assert run(["findings", name, "--fixes"]) == 0
+
+    details = re.findall(r"With the fix, an acknowledged.*\n(.*)", capsys.readouterr().out)
+    assert details
+    assert all("rec-" in each for each in details)
 
 
 @pytest.mark.usefixtures("known_results")
