@@ -183,7 +183,7 @@ def try_edit(copy: Checkout, edit: WrongEdit, most_cpu_seconds: float) -> Outcom
     is_named = any(
         re.search(rf" {re.escape(it)} +\(\S+\.py:\d+\)", screen) for it in edit.functions
     )
-    is_marked = "^ the first step that differs" in said
+    is_marked = "^ THE EDIT MATTERS HERE" in said
     return Outcome(
         *spent, (shown[1] or "run") if shown else "", bool(shown) and is_named, is_marked
     )

@@ -266,7 +266,7 @@ def test_a_failure_names_each_edit_and_marks_the_first_step_that_differs(copy):
     ):
         lines = before_the_verdict(copy.run("check", "client-roll").stdout).splitlines()
 
-    (mark,) = (at for at, each in enumerate(lines) if each.startswith("    ^ "))
+    mark = next(at for at, each in enumerate(lines) if "^ THE EDIT MATTERS HERE" in each)
     marked = next(each for each in lines[mark::-1] if re.match(r" ?\d+\. ", each))
     assert marked.startswith(" 2. f1 rolls")
     edited = " ".join(lines).partition("Edited since the rules were recorded: ")[2]
@@ -289,7 +289,7 @@ def test_the_old_code_runs_though_the_edit_has_removed_a_function_that_it_calls(
     with copy.edited(ROLLING, re.sub(rf"\b{called}\b", "_renamed", text)):
         said = copy.run("check", "client-roll").stdout
 
-    assert re.search(r"(?m)^    \^ .* record_seal", said)
+    assert re.search(r"\^ THE EDIT MATTERS HERE.*\n +without it: .*seal_segment", said)
 
 
 def test_every_function_of_the_reference_can_run_its_recorded_code(copy):
