@@ -67,7 +67,7 @@ def typed(block: str) -> list[tuple[str, str]]:
 
 def in_fixed_order(text: str) -> str:
     """`check` tells each protocol's result when it has it, which depends on the cache."""
-    results = r"(?m)(?:^Checked the \w+ protocol.*\n)+"
+    results = r"(?m)(?:^Checked the [\w-]+ protocol.*\n)+"
     return re.sub(results, lambda found: "".join(sorted(found[0].splitlines(keepends=True))), text)
 
 
