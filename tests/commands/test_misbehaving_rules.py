@@ -59,6 +59,7 @@ def test_a_command_names_a_misbehaving_rule_and_the_run_that_leads_there(copy, l
     assert re.search(r"(?m)^ +2\. ", done.stderr)
 
 
+@pytest.mark.long_except("return-2-returns nothing", "assert False-3-AssertionError")
 @pytest.mark.parametrize(
     ("line", "code", "said"),
     [

@@ -133,6 +133,7 @@ def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     return run(["conform", "run", *PATIENT, *options, "--", *program])
 
 
+@pytest.mark.long_except("modules")
 @pytest.mark.parametrize("form", ["modules", "today"])
 def test_a_broker_in_elixir_conforms_in_every_profile(
     form: str, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str], golden

@@ -52,8 +52,8 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
     assert last_proof.LastProof().touched(obligations()) == []
 
 
+@pytest.mark.long_except("a vnode gets Expire")
 @pytest.mark.slow
-@pytest.mark.long_except("a vnode gets Forward", "a vnode gets Expire")
 @pytest.mark.parametrize("name", obligations())
 def test_each_obligation_holds_with_five_replicas(name):
     # In this process, pytest makes a role's failed `assert` print its unknowns, which costs paths.

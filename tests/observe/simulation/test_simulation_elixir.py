@@ -55,6 +55,7 @@ def lines_of(path):
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
+@pytest.mark.long_except("today")
 def test_three_frontends_in_elixir_keep_the_protocol_beside_the_reference(played):
     _, code, said = played
 
