@@ -219,4 +219,4 @@ def test_counts_and_traces_are_the_same_under_every_hash_seed() -> None:
     }
 
     assert len(told) == 1
-    assert "f0 seals s0 at 1" in told.pop()
+    assert "f0 seals t/r0/s0 at 1" in told.pop()
