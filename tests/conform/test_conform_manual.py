@@ -79,12 +79,12 @@ def names_in(table: str) -> set[str]:
 
 
 def test_the_manual_explains_every_setting_capability_and_exit_code() -> None:
-    wire = (DOCS / "reference" / "wire-protocol.md").read_text("utf-8")
+    capabilities = PAGE.partition("### Capabilities\n")[2].partition("\n#")[0]
     exits = (DOCS / "reference" / "exit-codes.md").read_text("utf-8")
     codes = re.findall(r"^\| (\d+) \|", section(exits, "All commands"), re.MULTILINE)
 
     assert names_in(section(PAGE, "Configuration")) == KEYS.keys()
-    assert names_in(section(wire, "Capabilities")) == {each.name for each in fields(Capabilities)}
+    assert names_in(capabilities) == {each.name for each in fields(Capabilities)}
     assert [int(each) for each in codes] == sorted(Exit)
 
 

@@ -50,7 +50,7 @@ def age(text: str) -> float:
     "--client",
     metavar="COMMAND",
     help="Test a broker other than Malachi, through the client program that this command starts."
-    " docs/reference/live-clients.md describes the lines of JSON that the program has to answer.",
+    " docs/reference/live.md describes the lines of JSON that the program has to answer.",
 )
 @click.option(
     "--seconds",

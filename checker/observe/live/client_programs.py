@@ -1,7 +1,7 @@
 """Runs copies of the user's client program, and exchanges lines of JSON with them.
 
 Each copy has at most one request under way, so that a program can be a plain loop of blocking
-calls. Calls overlap because several copies run at once. docs/reference/live-clients.md describes
+calls. Calls overlap because several copies run at once. docs/reference/live.md describes
 the lines.
 """
 
@@ -36,7 +36,7 @@ EXIT_SECONDS = 1.0
 """How long a program may take to exit after its input or its output has been closed."""
 MOST_IDLE = 4
 """An extra copy is stopped when this many others are idle."""
-MANUAL = "docs/reference/live-clients.md"
+MANUAL = "docs/reference/live.md"
 
 
 class ProgramError(Exception):

@@ -11,20 +11,28 @@ from markdown_it import MarkdownIt
 
 INDEX = "docs/index.md"
 RELEASED = {
-    **{name: name for name in ("architecture", "cases", "ci", "cluster", "commands", "compare")},
+    **{name: name for name in ("architecture", "cases", "ci", "cluster", "commands")},
     **{name: name for name in ("events", "explorer", "formats", "histories", "performance")},
     "clients": "promises",
+    "compare": "edits",
     "conformance": "test-a-frontend",
     "counterexamples": "change-a-rule",
     "histories-from-other-tools": "histories",
     "judge": "events",
-    "recordings": "recordings",
+    "recordings": "cases",
     "worlds": "scopes",
     "docs/reference/live-scenarios": "live",
     "docs/reference/log-checks": "events",
     "docs/reference/tracing": "events",
     "docs/reference/mappings": "events",
     "docs/maintainers/older-models": "malachi-models",
+    "docs/maintainers/covering-search": "search-engines",
+    "docs/reference/live-clients": "live",
+    "docs/reference/wire-protocol": "conformance",
+    "docs/reference/compare": "edits",
+    "docs/reference/recordings": "cases",
+    "docs/reference/distribution": "long-checks",
+    "docs/reference/cache": "long-checks",
 }
 """For each manual page of an earlier site, the stem of the Markdown file with its subject."""
 

@@ -245,7 +245,7 @@ def test_a_fault_that_needs_a_range_is_refused(against):
 
 
 def test_the_lines_of_the_manual_are_valid():
-    page = (ROOT / "docs/reference/live-clients.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/live.md").read_text("utf-8")
     lines = re.search(r"```json\n(.*?)```", page, re.DOTALL)[1].splitlines()
 
     for request, reply in zip(lines[::2], lines[1::2], strict=True):
