@@ -172,14 +172,12 @@ def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
     assert "rec-" in capsys.readouterr().out
 
 
-def test_the_manual_names_the_options_that_are_unsafe_alone():
+def test_the_manual_names_the_option_that_no_prerequisite_makes_safe():
     page = (ROOT / "docs/reference/holes.md").read_text("utf-8")
     unsafe = [it for it in OPTIONS if it.changes and RESULTS[it.alone].harms]
-    rows = page.partition("| bug | option | needs first |\n")[2].partition("\n\n")[0]
+    (option,) = (it for it in unsafe if not it.needs_first)
 
-    assert rows.replace("`", "").splitlines()[1:] == [
-        f"| {it.bug.name} | {it.letter} | {', '.join(it.needs_first) or '-'} |" for it in unsafe
-    ]
+    assert f"The exception is option {option.letter} of `{option.bug.name}`" in page
 
 
 @pytest.fixture
