@@ -53,7 +53,7 @@ class View:
     """Every vnode's metadata, and the ring that says which vnode owns a topic."""
 
     ring: tuple[tuple[int, VnodeId], ...]
-    """Tokens, ascending. A vnode owns what hashes at most as high as its token."""
+    """The hash ring, sorted by token. A topic belongs to the first token at or above its hash."""
     vnodes: Map[VnodeId, Metadata]
     ring_bits: int = RING_BITS
 

@@ -325,7 +325,7 @@ class UnexpectedSealReply(Refusal):
 
 @dataclass(frozen=True, slots=True)
 class Failed(Refusal):
-    """[PRD-28] An effect failed for a reason of its own: it may have happened, or may yet."""
+    """[PRD-28] A request to another node failed. It may have taken effect, or may do so later."""
 
     name: ClassVar[str] = "failed"
     is_definite: ClassVar[bool] = False
