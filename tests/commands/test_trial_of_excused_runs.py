@@ -7,8 +7,9 @@ import pytest
 from malachi_model.checker.commands.core import check_recording, check_run
 from malachi_model.checker.commands.core.check_verdict import conclusion_of
 from malachi_model.checker.commands.tools.shared_check import SharedRun
+from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.sampling import experiments
-from malachi_model.checker.model.sampling.replaying import Replayed
+from malachi_model.checker.model.sampling.replaying import Replay, Replayed
 from malachi_model.checker.model.scopes import excused_runs
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
@@ -78,3 +79,20 @@ def test_a_harm_that_outlives_the_repairs_counts_although_a_message_is_missing(m
     excused = experiments.Excused(replay, harms, frozenset({"late-move"}), frozenset(), {})
 
     assert experiments.wrongly_excused(excused) == harms
+
+
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_known_harm_at_the_end_of_a_run_hides_no_new_violation_before_it(monkeypatch, is_known):
+    harms = frozenset({"no_acknowledged_record_is_lost"})
+    earlier = frozenset({"an_owed_roll_is_due_again_past_its_window"})
+
+    def on_recorded_rules(replay):
+        doubted = earlier if is_known else frozenset()
+        return Replayed(harms - replay.without, doubted, is_same_run=True, partial_produces={})
+
+    monkeypatch.setattr(experiments, "are_rules_edited", lambda: True)
+    monkeypatch.setattr(experiments, "replay_on_recorded_rules", on_recorded_rules)
+    replay = Replay(Script(), frozenset(), is_traced=True)
+    excused = experiments.Excused(replay, harms, frozenset({"late-move"}), earlier, {})
+
+    assert experiments.wrongly_excused(excused) == (frozenset() if is_known else earlier)

@@ -27,6 +27,7 @@ from malachi_model.checker.model.cluster.scripts import parse_task
 from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.findings.holes import CAUSES
 from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.model.sampling.footprints import (
     PartialProduces,
     have_stopped_alike,
@@ -72,9 +73,9 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     if excused is None or not are_rules_edited():
         return frozenset()
     before = replay_on_recorded_rules(excused.replay)
-    # The recorded rules do the same harm, so it is not new.
+    # The recorded rules do the same harm, so it is not new. An earlier violation may still be.
     if before is not None and before.broken & excused.harms:
-        return frozenset()
+        return _new_on_the_way(before, excused)
     # The recorded rules could not play this run to its end, so the replay tells nothing.
     if before is None or before.broken or not _is_same_run(before, excused):
         return _surviving_the_repairs(excused)
@@ -86,6 +87,20 @@ def wrongly_excused(excused: Excused | None) -> frozenset[str]:
     further = replay_on_recorded_rules(excused.replay._replace(script=script))
     if further is None or further.broken:
         return _surviving_the_repairs(excused)
+    return new - further.doubted
+
+
+def _new_on_the_way(before: Replayed, excused: Excused) -> frozenset[str]:
+    """Return the invariants that only the edit violates, before a run ends in a known harm."""
+    new = excused.doubted - before.doubted
+    if not new or not _is_same_run(before, excused):
+        return frozenset()
+    # More reads may show the known harm sooner, which must not end this replay.
+    script = _with_more_reads(excused.replay.script)
+    replay = excused.replay._replace(script=script, without=frozenset(INVARIANTS))
+    further = replay_on_recorded_rules(replay)
+    if further is None or further.broken:
+        return frozenset()
     return new - further.doubted
 
 

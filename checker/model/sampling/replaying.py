@@ -44,11 +44,14 @@ class Replay(NamedTuple):
     """With today's callers, only the repairs that Malachi has not adopted."""
     is_traced: bool
     """Whether the invariants of the rules are checked too."""
+    without: frozenset[str] = frozenset()
+    """The invariants whose violation does not end the run."""
 
     def play(self) -> Player:
         """Play the run on the rules that this process has imported."""
         rules = rules_for_callers(self.script.callers, self.repairs)
-        return (TracedPlayer if self.is_traced else Player)(self.script, rules).play_script()
+        player_type = TracedPlayer if self.is_traced else Player
+        return player_type(self.script, rules, self.without).play_script()
 
 
 def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
