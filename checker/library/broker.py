@@ -104,13 +104,14 @@ class Broker:
 
         Without a `backend`, the broker gets private stores, and its own view serves as the control
         plane. `dsrsm` is the broker's initial view, which by default is the backend's newest state.
-        A backend that is still empty starts from `dsrsm` too. Any other backend refuses a view with
-        a range that it has never had. If you pass a `command_fun`, the broker sends its commands
-        there instead of to the backend.
+        A backend that is still empty starts from `dsrsm` too. If the backend already has data,
+        `dsrsm` may contain only ranges that have existed in that backend. If you pass a
+        `command_fun`, the broker sends its commands there instead of to the backend.
 
-        With `protocol="repaired"`, the broker applies every repair that needs no change to its
-        caller or to a coordinator, and warns you about the others. With `repairs`, it applies only
-        the named repairs and those that they depend on, and raises ValueError if it cannot.
+        With `protocol="repaired"`, the broker applies every repair that it can apply alone. It
+        warns you about the others, which need a change to its caller or to a coordinator. With
+        `repairs`, it applies only the named repairs and those that they depend on, and raises
+        ValueError if it cannot.
         """
         arguments.optional("dsrsm", dsrsm, View)
         arguments.function("command_fun", command_fun)
@@ -369,7 +370,7 @@ class Broker:
     def awaiting_fence(
         self, range_id: RangeId, segment_id: SegmentId, now_ms: int, window_ms: int
     ) -> bool:
-        """Return whether the broker sent this segment's fence within the window, without reply."""
+        """Return whether this segment has an unanswered fence from the last `window_ms`."""
         return self._rules.is_awaiting_fence(
             self._front,
             arguments.range_id(range_id),
@@ -427,7 +428,7 @@ class Broker:
         self._front = self._rules.put_cache(self._front, view, vnodes)
 
     def drop_stale_active_segments(self) -> None:
-        """Forget the cached active segments and pending rolls that the view shows are outdated."""
+        """Compare cached active segments and pending rolls with the view, and drop stale ones."""
         self._front = self._rules.drop_stale_active_segments(self._front)
 
     def journal(self) -> None:
@@ -463,8 +464,9 @@ class Broker:
     def recover(self) -> None:
         """Restore each range's counters from its last segment, as Malachi does after a restart.
 
-        If that segment is active, the broker asks the backend's stores where it ends. This is the
-        only method that Malachi's `Broker` does not have, because there the server does this work.
+        If that segment is active, the broker asks the backend's stores where it ends. In Malachi
+        the server does this work, so this is the only method without a counterpart in Malachi's
+        `Broker`.
         """
         ends = tuple(
             (segment_id, self._backend._end_of(segment_id, segment))  # noqa: SLF001 - only a broker may

@@ -37,8 +37,8 @@ class Client(TopicRequests):
     """A client of a real cluster, which `connect` returns.
 
     It sends one request at a time, so give each thread its own client if they should not wait for
-    each other. Unless you name a `frontend`, it moves to another one when its own is down. It never
-    sends a request twice, because that could store a batch twice.
+    each other. When its frontend is down, the client switches to another, unless you have named a
+    `frontend`. The client never sends a request twice, because that could store a batch twice.
 
     A request raises `RequestError` if it is refused, or if its reply does not come. Besides the
     refusals of `Cluster`, the `reason` can be `too_large` or `overloaded`. A request raises
@@ -123,10 +123,10 @@ class Client(TopicRequests):
 
 
 def connect(address: str, *, timeout: float = 30) -> Client:
-    """Connect to a cluster of `malachi-model serve`, at an address such as `"127.0.0.1:7450"`.
+    """Connect to a `malachi-model serve` cluster, at an address such as `"127.0.0.1:7450"`.
 
     The client waits up to `timeout` seconds for a cluster that is still starting, and then raises
-    ConnectionError. It waits as long for each reply.
+    ConnectionError. The same timeout applies to each reply.
     """
     found = ADDRESS.fullmatch(arguments.of_type("address", address, str))
     if found is None or int(found[1]) not in PORTS:

@@ -53,8 +53,8 @@ class ClusterMachine(RuleBasedStateMachine):
     def cluster(self) -> Cluster:
         """The cluster, which already has the test's topic.
 
-        It is formed when a rule first uses it. If one of your `@initialize` rules uses it before
-        `form_cluster` has run, its seed is 0.
+        It is formed when a rule first uses it. If one of your `@initialize` rules uses the cluster
+        before `form_cluster` has run, the cluster gets the seed 0.
         """
         cluster = self.make_cluster(self._seed)
         cluster.create_topic(self.topic)

@@ -162,13 +162,13 @@ class TopicRequests(ABC):
     def health(self, *, frontend: str | None = None) -> messages.Health:
         """Ask whether healing has finished, so that the cluster can survive the loss of a disk.
 
-        The result is true if its field `is_healed` is true. Otherwise, its `obstacles` say what
-        each segment is waiting for. Healing never counts as finished while a dead broker has not
-        been retired. It also needs timers to fire, so in a simulated cluster call `settle` or
-        `tick` before you ask again.
+        You can test the result in an `if`, which reads its field `is_healed`. While healing is
+        unfinished, the field `obstacles` says what each segment is waiting for. If a broker is
+        dead, you must retire it before healing can finish. Healing also needs timers to fire, so in
+        a simulated cluster call `settle` or `tick` before you ask again.
 
-        With one or two replicas, even a true result allows no loss, because such a segment needs
-        every replica for a majority.
+        Surviving a lost disk takes at least three replicas, even in a healed cluster. With only one
+        or two replicas, a segment needs all of them to form a majority.
         """
         health = self._ask(messages.CheckHealth(), frontend, messages.Health)
         return _HealthVerdict(health.obstacles)

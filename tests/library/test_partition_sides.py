@@ -13,4 +13,4 @@ def test_clients_are_with_the_nodes_that_a_partition_does_not_name():
     with pytest.raises(RequestError):
         cluster.produce("t", b"a")
     assert cluster.produce("t", b"b", frontend="f1").first == 0
-    assert "Clients are on the side of the other nodes" in Cluster.partition.__doc__
+    assert "Clients stay connected to the rest of the cluster" in Cluster.partition.__doc__

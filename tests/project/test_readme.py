@@ -109,8 +109,9 @@ def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
     evidence = Counter(each.evidence for each in BUGS.values())
     reachable = sum(each.hole is not None for each in BUGS.values())
 
-    assert f"We ran {evidence['run']} of the {len(BUGS)} on" in PAGE_OF_BUGS
-    assert f"read {evidence['read']} in its source, and {evidence['modelled']} show" in PAGE_OF_BUGS
+    assert f"We reproduced {evidence['run']} of the {len(BUGS)} bugs" in PAGE_OF_BUGS
+    assert f"For another {evidence['read']}, the evidence" in PAGE_OF_BUGS
+    assert f"The remaining {evidence['modelled']} have appeared only" in PAGE_OF_BUGS
     assert f"lists the {len(BUGS)} bugs" in PAGE_OF_BUGS
     assert f"make up {reachable} of the {len(BUGS)} bugs" in PAGE_OF_BUGS
     assert f"[{len(REPAIRS)} repairs]" in PAGE_OF_BUGS

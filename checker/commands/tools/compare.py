@@ -88,9 +88,9 @@ def compare(
     """Compare two versions of the specification, and show the shortest runs that differ.
 
     OLD and NEW can each be a commit, a folder, a seeded defect such as D02, or a known
-    counterexample such as F1. A counterexample stands for the rules with the experimental fix that
-    removes it. NEW defaults to your working copy, so a single defect or counterexample is compared
-    with the working copy. The command runs the code of both versions.
+    counterexample such as F1. If you name a counterexample, the command applies its experimental
+    fix and uses the resulting rules. NEW defaults to your working copy, so a single defect or
+    counterexample is compared with the working copy. The command runs the code of both versions.
 
     If you choose repairs, they apply to both versions. If you choose repairs and give no OLD, the
     command compares the documented protocol with the repaired protocol.

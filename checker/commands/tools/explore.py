@@ -99,9 +99,9 @@ def explore(
     recording, event logs, or a link that you copied from the explorer.
 
     With --protocol target and no WHAT, you get the sandbox: a small cluster of the target protocol
-    with a producer and a consumer at work, in which you inject the faults. You do not need that
-    option to open a large, idle cluster (target), or the target protocol's lessons (target-lesson-1
-    to target-lesson-4), seeded defects (T01) or cases.
+    with a producer and a consumer at work, in which you inject the faults. For a large, idle
+    cluster, pass `target` as WHAT. The target protocol's lessons (target-lesson-1 to
+    target-lesson-4), seeded defects (T01) and cases also open without --protocol.
     """
     if is_listed:
         say("\n".join(menu_lines(catalog())))

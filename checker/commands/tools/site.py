@@ -70,10 +70,10 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
 def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     """Write every generated picture into FOLDER, which defaults to diagrams/ in the checkout.
 
-    The command needs a Git checkout, and takes about 20 seconds. It draws the state diagrams of a
-    segment, a roll and a view, the import graph of the packages, and a sequence diagram for each
-    seeded defect and known counterexample. Each picture is an SVG file, with its DOT or Mermaid
-    source beside it.
+    The command needs a Git checkout, and takes about 20 seconds. It draws state diagrams for
+    segments, rolls and views. Each seeded defect and known counterexample gets a sequence diagram.
+    One more picture shows the imports between the packages. Each picture is an SVG file, with its
+    DOT or Mermaid source beside it.
     """
     require_checkout("draw")
     into = output.make_folder(ROOT / "diagrams" if folder is None else folder)

@@ -177,7 +177,7 @@ def test_the_manual_names_the_option_that_no_prerequisite_makes_safe():
     unsafe = [it for it in OPTIONS if it.changes and RESULTS[it.alone].harms]
     (option,) = (it for it in unsafe if not it.needs_first)
 
-    assert f"The exception is option {option.letter} of `{option.bug.name}`" in page
+    assert f"Only option {option.letter} of `{option.bug.name}` stays unsafe" in page
 
 
 @pytest.fixture
