@@ -1,6 +1,6 @@
 """Runs the network of a `Cluster`: it picks the order of messages, and fires the timers."""
 
-from collections import deque
+from collections import Counter, deque
 from random import Random
 
 from malachi_model.checker.library.requests import Pending
@@ -12,12 +12,19 @@ from malachi_model.checker.model.network.simulator.actions import (
     Drop,
     Elapse,
     Fire,
+    Interruption,
     MessageId,
 )
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.network.simulator.transport import Network, Played
 from malachi_model.reference.target.frontend import Frontend
-from malachi_model.reference.target.messages import Operate, Operation, Response
+from malachi_model.reference.target.messages import (
+    Operate,
+    Operation,
+    Response,
+    Result,
+    Unavailable,
+)
 from malachi_model.reference.target.values import Address, Membership, RequestId, Segment, Topic
 from malachi_model.reference.target.vnode import Vnode
 from malachi_model.spec.vocabulary import Broker, RangeId, TopicName, VnodeId
@@ -28,6 +35,8 @@ REMEMBERED_STEPS = 2_000
 """How many of the latest steps can be drawn."""
 QUIET_ROUNDS = 4
 """A coordinator needs two rounds to act, and a third if it has to learn of a vnode first."""
+MOST_RETRIES = 20
+"""After so many retries of its client, the application gives up."""
 MOST_ROUNDS = 1_000
 MOST_MESSAGES = 10_000_000
 
@@ -44,7 +53,11 @@ class Driver:
         self.roots: dict[RangeId, RangeId] = {}
         """The first range of the topic of each range, which outlives the topic's deletion."""
         self.cut_off: frozenset[Address] = frozenset()
-        self._pending: dict[Address, tuple[RequestId, Pending]] = {}
+        self._pending: dict[Address, Pending] = {}
+        self._retries: dict[Address, int] = {}
+        """How often each client has retried its latest operation."""
+        self._endings: dict[Address, Interruption | None] = {}
+        """How the last request of each client's previous operation has ended."""
         self._requests = 0
 
     def do(self, action: Action) -> None:
@@ -52,48 +65,76 @@ class Driver:
         played = self.network.do(action)
         self.steps.append(played)
         message = played.message
-        if isinstance(action, Ask):
+        if isinstance(action, Ask) and not action.is_retry:
             self.seen_by_clients.append(action)
-        elif isinstance(message, Response) and isinstance(action, Deliver):
-            self._receive(message)
         elif isinstance(message, Operate):
             for topic in self.topics():
                 ranges = topic.metadata.ranges
                 self.roots.update((each, min(ranges)) for each in ranges if each not in self.roots)
         for breach in self.judge.observe(played) if self.judge else ():
             raise AssertionError(f"{breach.harm}. This violates {breach.invariant}.")
+        if isinstance(message, Response) and isinstance(action, Deliver):
+            name = message.request.client
+            if name in self._pending and self.network.sessions[name].ask.request == message.request:
+                self._end_request(name, None)
 
-    def _receive(self, response: Response) -> None:
-        request, pending = self._pending.get(response.request.client, (None, None))
-        if pending is not None and request == response.request:
-            del self._pending[response.request.client]
-            pending._answer = response.result  # noqa: SLF001 - only the driver answers
-            self.seen_by_clients.append(response)
+    def _end_request(self, name: Address, after: Interruption | None) -> None:
+        """Tell a client how its request has ended, and carry out what it decides."""
+        session = self.network.sessions[name]
+        _, output = session.end(self.network.client, after)
+        if isinstance(output, Operation) and self._retries[name] < MOST_RETRIES:
+            self._retries[name] += 1
+            request, frontend = self._next_request(name), self._any_frontend()
+            self.do(Ask(request, frontend, session.ask.operation, after, is_retry=True))
+            return
+        result = output if isinstance(output, Result) else Unavailable()
+        self._pending.pop(name)._answer = result  # noqa: SLF001 - only the driver answers
+        self._endings[name] = after
+        # In a history, a call whose outcome nobody has reported stays open.
+        if after is None or result != Unavailable():
+            self.seen_by_clients.append(Response(session.first, result))
+
+    def interrupt(self, pending: Pending, interruption: Interruption) -> None:
+        """Let the client that waits for a request time out or restart. Raises ValueError."""
+        for name, waiting in self._pending.items():
+            if waiting is pending:
+                self._end_request(name, interruption)
+                return
+        raise ValueError("no client of this cluster is waiting for that request")
 
     def submit(self, operation: Operation, frontend: Address | None, role: str = "p") -> Pending:
         """Let an idle client send a request, to the given frontend or to any that it reaches."""
-        if frontend is None:
-            frontends = self.network.layout.frontends
-            away = self.network.stopped | self.cut_off
-            frontend = self.dice.choice([it for it in frontends if it not in away] or frontends)
+        frontend = frontend or self._any_frontend()
         # A client has one request at a time.
         names = (f"{role}{number}" for number in range(1, len(self._pending) + 2))
         client = next(name for name in names if name not in self._pending)
-        self._requests += 1
-        request, pending = RequestId(client, self._requests), Pending(operation)
-        self._pending[client] = request, pending
-        self.do(Ask(request, frontend, operation))
+        pending = self._pending[client] = Pending(operation)
+        self._retries[client] = 0
+        self.do(Ask(self._next_request(client), frontend, operation, self._endings.get(client)))
         return pending
 
+    def _next_request(self, client: Address) -> RequestId:
+        self._requests += 1
+        return RequestId(client, self._requests)
+
+    def _any_frontend(self) -> Address:
+        frontends = self.network.layout.frontends
+        away = self.network.stopped | self.cut_off
+        return self.dice.choice([name for name in frontends if name not in away] or frontends)
+
     def wait_for(self, pending: Pending) -> None:
-        """Deliver messages and fire timers until a request is answered or has timed out."""
+        """Deliver messages and fire timers until the client has a result, or gives up."""
+        name = next(name for name, waiting in self._pending.items() if waiting is pending)
         self.deliver_all()
-        for _ in range(self.network.layout.settings.timeout):
-            if pending.is_done:
-                return
-            self.play_round()
-        # Its frontend is down, and the client gives up.
-        self._pending = {name: it for name, it in self._pending.items() if it[1] is not pending}
+        rounds: Counter[RequestId] = Counter()
+        while not pending.is_done:
+            request = self.network.sessions[name].ask.request
+            if rounds[request] < self.network.layout.settings.timeout:
+                rounds[request] += 1
+                self.play_round()
+            else:  # Its frontend is down.
+                self._end_request(name, "timeout")
+                self.deliver_all()
 
     def deliver(self, message_id: MessageId, *, is_repeated: bool = False) -> None:
         """Let a message arrive, unless a partition is in its way."""

@@ -55,8 +55,10 @@ class OwnFunction:
         reached = list(_functions_below(function))
         names = {name for each in reached if _is_users(each) for name in _names_in(each)}
         is_users = any(map(_is_users, reached))
-        self.is_older = is_users and names.isdisjoint(
-            kind.__name__ for kind in classes_added_since(FIRST)
+        self.is_older = (
+            is_users
+            and not rule.startswith("client.")
+            and names.isdisjoint(kind.__name__ for kind in classes_added_since(FIRST))
         )
         self.is_wrapper = original in reached
         self.passed_on: set[str] = set()

@@ -75,7 +75,7 @@ class Told:
         """The step in one line."""
         action, message = self.played.action, self.played.message
         if not isinstance(action, Deliver):
-            return wording.action_text(action, message) + self.delay
+            return wording.action_text(action, self.played.carried) + self.delay
         # `delay` says which arrival is a duplicate.
         text = wording.action_text(Deliver(action.id), message) + self.delay
         is_unheard = self.played.node is None and not isinstance(message, m.Response)

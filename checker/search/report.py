@@ -171,13 +171,16 @@ class Report:
     """What a reduced search has assumed or sampled, and how it has checked that."""
     sampled: tuple[str, ...] = ()
     """The parts of the model that were only sampled, such as `the coordinator`."""
+    left_out: tuple[str, ...] = ()
+    """The parts of the design that the search could not run, such as `the client`."""
 
     @property
     def caveat(self) -> str:
-        """What has to follow the verdict `holds` if a part was only sampled; otherwise empty."""
-        if self.verdict != "holds" or not self.sampled:
+        """What has to follow the verdict `holds` if a part was only sampled, or not run."""
+        if self.verdict != "holds":
             return ""
-        return f"; only sampled: {' and '.join(self.sampled)}"
+        parts = {"only sampled": self.sampled, "not run": self.left_out}
+        return "".join(f"; {how}: {' and '.join(some)}" for how, some in parts.items() if some)
 
     @property
     def but_for(self) -> tuple[str, ...]:

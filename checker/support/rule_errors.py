@@ -8,7 +8,7 @@ from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, ModelError, RuleError
 
 PACKAGE = "malachi_model."
-RULES = ("reference.", "spec.laws.")
+RULES = ("reference.", "spec.laws.", "spec.own_invariants.")
 """The packages of the rules and the invariants."""
 NO_RESULT = "returns nothing, although it is declared to return a value: add the `return`"
 """The message of the TypeError that `rule_loader` makes such a rule raise."""

@@ -9,6 +9,8 @@ Each role is a pure function, `step(state, event) -> (state, messages)`:
   and `health`.
 - `coordinator` fails over, heals, applies retention and sweeps. `pacing` limits its traffic.
 
+`client` is a pure function too. It turns what an application wants into requests.
+
 Read `values` and `messages` first, then `store` and `closing`: these four hold the argument that no
 acknowledged record is lost. `spec/target.md` and `spec/target/` say the same in prose.
 """

@@ -6,6 +6,7 @@ from malachi_model.checker.commands.core import check_report, check_summary, che
 from malachi_model.checker.commands.core.check_items import items_of
 from malachi_model.checker.commands.core.check_state import CheckState
 from malachi_model.checker.commands.core.protocols import PROTOCOLS, TARGET, Protocol, protocol_of
+from malachi_model.checker.model.network.own_design import limits_of_own_design
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
@@ -32,6 +33,10 @@ def conclusion_of(run: CheckState) -> Conclusion:
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
     else:
         limits, next_step = [], _remedy(run, items)
+    if left_out := sorted({part for _, report in run.reports for part in report.left_out}):
+        limits.insert(0, f"The covering search cannot run {listed(left_out)}.")
+    if TARGET in protocols:
+        limits[:0] = limits_of_own_design()
     if run.shard is not None:
         limits.insert(0, f"{run.shard.partial_warning().capitalize()}.")
     claim = check_summary.pass_claim(has_known_bugs=has_known_bugs)

@@ -220,6 +220,8 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
             ids = [message_id_text(each) for each in network.in_flight]
             listed = ", ".join(ids[:SHOWN]) + (", and more" if len(ids) > SHOWN else "")
             return f"{message_id_text(step.id)} is not in flight (in flight: {listed or 'nothing'})"
+        case actions.Ask(request, frontend) if frontend in network.layout.frontends:
+            return f"the client {request.client} does not retry this operation here"
         case actions.Ask():
             return unknown("frontend", step.frontend, network.layout.frontends)
         case actions.Elapse():

@@ -11,7 +11,7 @@ is an action that has happened, and a `Breach` is a violated invariant. `counted
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import MISSING, fields
+from dataclasses import MISSING, fields, is_dataclass
 from textwrap import shorten
 from typing import assert_never
 
@@ -25,6 +25,7 @@ from malachi_model.checker.model.network.invariants.truth import (
 )
 from malachi_model.checker.model.network.playing.service import Serve
 from malachi_model.checker.model.network.simulator import actions as acts
+from malachi_model.checker.model.network.simulator.new_requests import is_new
 from malachi_model.checker.model.network.simulator.new_settings import new_settings
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
@@ -45,7 +46,7 @@ from malachi_model.reference.target.values import (
 )
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Created, Ok, Refusal
-from malachi_model.spec.vocabulary import Page, Placement, RangeId, Record, SegmentId
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record, SegmentId
 
 NAMES: Names = {
     SegmentId: segment_name,
@@ -66,7 +67,7 @@ MOST_KEYS = 6
 
 def value_text(value: object) -> str:
     """Describe any value in brief, such as a field of a message that has no words of its own."""
-    names: Names = {**NAMES, Segment: segment_text, Span: _span}
+    names: Names = {**NAMES, Segment: segment_text, Span: _span, Cursor: cursor_text}
     return shorten(shown(value, names=names), LONGEST, placeholder=" ...")
 
 
@@ -128,8 +129,19 @@ def _for(request: RequestId | None) -> str:
 
 def operation_text(operation: m.Operation) -> str:
     """Say what a client asks for, with any fields that a change of the design has added."""
-    added = (f"{name} {value_text(getattr(operation, name))}" for name in _added_fields(operation))
-    return ", ".join([_asked_for(operation) or type(operation).__name__, *added])
+    if is_new(type(operation)):
+        return _raw_text(operation)
+    return ", ".join([_asked_for(operation), *_field_texts(operation, _added_fields(operation))])
+
+
+def _raw_text(value: m.Operation | m.Result) -> str:
+    """Describe a request or a result that has no words of its own, by its class and its fields."""
+    texts = _field_texts(value, [field.name for field in fields(value)])
+    return f"{type(value).__name__} {', '.join(texts)}".rstrip()
+
+
+def _field_texts(value: object, names: Iterable[str]) -> list[str]:
+    return [f"{name} {value_text(getattr(value, name))}" for name in names]
 
 
 def _asked_for(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR0912 - one case for each operation
@@ -170,7 +182,15 @@ def _asked_for(operation: m.Operation) -> str:  # noqa: C901, PLR0911, PLR0912 -
             return f"merge {range_name(first)} and {range_name(second)}"
 
 
-def result_text(result: m.Result) -> str:  # noqa: PLR0911 - one case for each result
+def result_text(result: m.Result) -> str:
+    """Say what a client is told, with any fields that a change of the design has added."""
+    has_all_fields = isinstance(result, Refusal) or not is_dataclass(result)
+    if not (said := _told(result)):
+        return _raw_text(result)
+    return ", ".join([said, *_field_texts(result, () if has_all_fields else _added_fields(result))])
+
+
+def _told(result: m.Result) -> str:  # noqa: PLR0911 - one case for each result
     """Say what a client is told, such as `stored at offset 0 of t/r0`."""
     match result:
         case Ok():
@@ -255,7 +275,7 @@ KNOWN_OPTIONAL_FIELDS = frozenset(
         *("Fetch.segment_id", "Fetch.place", "Handover.membership", "Inventory.request"),
         *("ListCopies.request", "ListTopics.suspects", "ListTopics.new_disks"),
         *("Tail.is_reminder", "View.spared", "Expire.limits", "Forward.suspects"),
-        "AddBroker.attributes",
+        *("AddBroker.attributes", "Page.skips", "LastPage.skips", "LastPage.successors"),
     }
 )
 """The fields with a default that are put in words, or left out on purpose."""
@@ -270,7 +290,7 @@ def message_text(message: m.Message) -> str:
     return printable(f"{type(message).__name__} {', '.join(filter(None, parts))}".rstrip())
 
 
-def _added_fields(message: m.Message | m.Operation) -> list[str]:
+def _added_fields(message: m.Message | m.Operation | m.Result) -> list[str]:
     """Return the fields that a change of the design has added, unless they have their defaults.
 
     An added field is recognised by having a default, and not being in `KNOWN_OPTIONAL_FIELDS`.
@@ -387,13 +407,14 @@ def envelope_text(sender: Address, to: Address, message: m.Message) -> str:
 
 
 def action_text(action: acts.Action, message: m.Message | None = None) -> str:  # noqa: PLR0911 - one case for each action
-    """Return an action in one line. `message` is the one that it delivers or loses, if known."""
+    """Return an action in one line. `message` is the one that it carries, if known."""
     match action:
         case acts.Deliver() | acts.Drop():
             said = action.id.kind if message is None else message_text(message)
             return f"{action.id.sender} -> {action.id.to}: {said}{fate_text(action)}"
         case acts.Ask(request, frontend, operation):
-            asked = printable(operation_text(operation))
+            sent = message.operation if isinstance(message, m.Request) else operation
+            asked = printable(operation_text(sent)) + _occasion_text(action)
             return f"{request.client} asks {frontend}, as {request_name(request)}: {asked}"
         case acts.Fire(node, suspects):
             return f"{node} ticks" + (f", and suspects {_names(suspects)}" if suspects else "")
@@ -412,6 +433,13 @@ def action_text(action: acts.Action, message: m.Message | None = None) -> str:  
             return f"{node} has a clock that is {how if skew_ms else 'right'}"
         case _:
             assert_never(action)
+
+
+def _occasion_text(ask: acts.Ask) -> str:
+    """Say in parentheses that a request is a retry, or follows a fault of its client."""
+    if ask.is_retry:
+        return f" (a retry after a {ask.after or 'reply'})"
+    return f" (after a {ask.after})" if ask.after else ""
 
 
 def fate_text(action: acts.Deliver | acts.Drop) -> str:
@@ -445,7 +473,7 @@ def effect_lines(played: Played, network: Network) -> Iterator[str]:
 
 def step_text(played: Played) -> str:
     """Return a step that has happened in one line."""
-    return action_text(played.action, played.message)
+    return action_text(played.action, played.carried)
 
 
 def layout_text(layout: Layout) -> str:

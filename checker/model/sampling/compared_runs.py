@@ -13,6 +13,7 @@ later. A false guarantee is not yet harm, but it is the best hint of where harm 
 """
 
 from collections import Counter
+from contextlib import suppress
 from dataclasses import fields, replace
 from typing import NamedTuple
 
@@ -20,10 +21,14 @@ from malachi_model.checker.model.network.invariants.message_judge import (
     RunHistory,
     each_message_keeps_its_guarantee,
 )
+from malachi_model.checker.model.network.invariants.truth import request_name
 from malachi_model.checker.model.network.playing.player import BreachError, Player
-from malachi_model.checker.model.network.simulator.actions import Action, Envelope, MessageId
+from malachi_model.checker.model.network.simulator.actions import Action, Ask, Envelope, MessageId
+from malachi_model.checker.model.network.simulator.clients import Session, can_ask, session_after
 from malachi_model.checker.model.network.simulator.nodes import Event, Layout, Node, Roles
 from malachi_model.checker.model.network.simulator.transport import Played
+from malachi_model.checker.model.network.wording import action_text, operation_text, value_text
+from malachi_model.checker.model.sampling.near_edit import Difference
 from malachi_model.checker.model.sampling.step_differences import Result, Stepped, result_of
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit
@@ -55,6 +60,7 @@ class Versions:
         self.edit, self.imported = edit, roles
         self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
         affected = {name: getattr(self._current, name) for name in affected_roles(edit)}
+        self.is_client_edited = "client" in affected
         self.probed = replace(roles, **affected)
         """The edited roles, which report the probes that they pass."""
 
@@ -71,6 +77,30 @@ class Versions:
         constant.
         """
         return bool(self.edit.taken) or not self.edit.is_all_probed
+
+    def client_difference(self, before: Session | None, after: Session) -> Difference | None:
+        """Return how a client's request differs from what the recorded client would send."""
+        recorded, ask, sent = self._recorded.client, after.ask, None
+        with suppress(Exception):  # The recorded client may fail in a state of the edited one.
+            if can_ask(recorded, before, ask):
+                sent = session_after(recorded, before, ask).sent
+        if sent == after.sent:
+            return None
+        was = "nothing" if sent is None else operation_text(sent)
+        now = operation_text(after.sent)
+        return Difference(action_text(ask), [f"sends: {was}"], [f"sends: {now}"])
+
+    def ending_difference(self, session: Session) -> Difference | None:
+        """Compare both clients on each way in which a request could end."""
+        found = None
+        for after in session.endings():
+            now, was = session.end(self._current.client, after), None
+            with suppress(Exception):  # as above
+                was = session.end(self._recorded.client, after)
+            if found is None and was != now:
+                step = f"{request_name(session.ask.request)} ends with a {after or 'reply'}"
+                found = Difference(step, [value_text(was)], [value_text(now)])
+        return found
 
     def compare_with_recorded(self, node: Node, event: Event, current: Result) -> Compared | None:
         """Take a step on the recorded role, and compare it with the edited role's result.
@@ -100,12 +130,18 @@ class ComparingPlayer(Player):
         self.checks_every_message = False
         """Whether the messages that are not novel are checked too, once a step has differed."""
         self.has_differed = False
+        self.taken_by_clients: set[str] = set()
+        """The probes that clients have passed."""
+        self.client_difference: Difference | None = None
+        """The first request that the recorded client would not have sent."""
         self._history: RunHistory | None = RunHistory(self.network, self.truth)
         self._checked: Counter[str] = Counter()
 
     def do(self, action: Action) -> Played:
         """Play an action, and compare its step. Raises BreachError if it breaks an invariant."""
         self.versions.edit.taken.clear()
+        if isinstance(action, Ask) and self.versions.is_client_edited:
+            return self._ask_and_compare(action)
         try:
             played = super().do(action)
         except BreachError:
@@ -113,6 +149,16 @@ class ComparingPlayer(Player):
             self._watch(self.played[-1])
             raise
         self._watch(played)
+        return played
+
+    def _ask_and_compare(self, ask: Ask) -> Played:
+        sessions, name = self.network.sessions, ask.request.client
+        before = sessions.get(name)
+        played = super().do(ask)
+        difference = self.versions.client_difference(before, sessions[name])
+        at_the_end = None if before is None else self.versions.ending_difference(before)
+        self.client_difference = self.client_difference or difference or at_the_end
+        self.taken_by_clients |= self.versions.edit.taken
         return played
 
     def stop_comparing(self) -> None:

@@ -139,6 +139,9 @@ class TargetWatcher:
         ]
         if difference is None and differing:
             difference = _clearest_difference(differing[-1])
+        for player in players:
+            taken |= player.taken_by_clients
+            difference = difference or player.client_difference
         complaints = (player.false_guarantee for player in players if player.false_guarantee)
         seen = Observation(
             is_broken=bool(last.breaches),

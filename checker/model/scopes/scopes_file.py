@@ -68,6 +68,9 @@ BOUNDS_OF_A_NETWORK = {
     "min_domains": (1, 9),
     "healing_window": (1, 999),
     "healing_patience": (1, 999),
+    "client_retries": (0, 9),
+    "client_timeouts": (0, 99),
+    "client_restarts": (0, 99),
 }
 BOUNDS_OF_A_WORLD = {
     "segments": (1, 99),
@@ -277,6 +280,10 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     own = entries[name]["network"]
     if own.get("faults") and not bounds.most_faults:
         raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
+    for key in ("client_retries", "client_timeouts", "client_restarts"):
+        if bounds.is_uncut and table.get(key):
+            reason = "the covering search cannot run the client: remove `most_segments`"
+            raise error_at(name, key, reason)
     for key, reason in _network_conflicts(bounds, own):
         raise error_at(name, key, reason)
     return table

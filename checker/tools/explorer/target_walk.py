@@ -332,6 +332,7 @@ def token_of(step: Step) -> str:
     # Released links were made without these fields.
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
+    text = text.replace(", after=None, is_retry=False", "")
     for option in (*LATER_OPTIONS, "varies_order"):
         text = text.replace(f", {option}=False", "")
     return f"{type(step).__name__.lower()}~{checksum(text)}"

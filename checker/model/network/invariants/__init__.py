@@ -19,7 +19,8 @@ which `scopes.plain_scope` chooses for the invariants about retirement and reten
 `judge` calls the safety invariants during a run, and `statements` lists all invariants by name.
 `guarantees` says what each message may be relied on for, which is the basis of the proof.
 
-To add a safety invariant:
+A user's invariants are in `spec/own_invariants.py`, and `own` connects them. To add a built-in
+safety invariant:
 
 1. Write the function in the module that fits, and add it to the tuple at the end of that module.
    Begin its docstring with the rule's id, as in `[TGT-5]`, and one sentence that says what holds.

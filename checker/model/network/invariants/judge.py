@@ -41,11 +41,13 @@ from malachi_model.checker.model.network.invariants.operator_invariants import (
     no_needed_copy_is_removed,
     the_brokers_change_only_as_an_operator_asked,
 )
+from malachi_model.checker.model.network.invariants.own import OwnInvariants
 from malachi_model.checker.model.network.invariants.partial_healing import (
     partly_healed_after,
     sealed_lengths,
     writes_between,
 )
+from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
 from malachi_model.checker.model.network.invariants.terms import terms_of
 from malachi_model.checker.model.network.invariants.truth import (
     Breach,
@@ -64,6 +66,7 @@ from malachi_model.reference.target.messages import CheckHealth, Health, Message
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId, Segment, Span
 from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec import own_invariants
 from malachi_model.spec.values import replace
 
 if TYPE_CHECKING:
@@ -77,6 +80,11 @@ SAFETY_INVARIANTS = (
     *ANSWER_INVARIANTS,
     *OPERATOR_INVARIANTS,
 )
+OWN = OwnInvariants(own_invariants, (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS))
+OF_SEGMENTS = (*COPY_INVARIANTS, *OWN.added["segment"])
+OF_CHANGES = (*LISTING_INVARIANTS, *OWN.added["change"])
+OF_ANSWERS = (*ANSWER_INVARIANTS, *OWN.added["call"])
+REPLACEMENTS = OWN.replacing
 
 
 def breaches_of(
@@ -87,7 +95,7 @@ def breaches_of(
     An invariant that the cluster's revision of the protocol does not guarantee is ignored.
     """
     for invariant in invariants:
-        harm = invariant(truth, subject)
+        harm = REPLACEMENTS.get(invariant, invariant)(truth, subject)
         if harm is not None and invariant.__name__ not in truth.terms.unpromised:
             yield Breach(invariant.__name__, harm)
 
@@ -160,8 +168,10 @@ class Judge:
         self.losses.note_fault(played)
         action = played.action
         if isinstance(action, Ask):
-            self.calls[action.request] = self.truth.begin(action.request, action.operation)
-            if isinstance(action.operation, CheckHealth):
+            session = self.network.sessions[action.request.client]
+            call = self.truth.begin_attempt(action, session.sent, session.first)
+            self.calls[action.request] = call
+            if isinstance(call.operation, CheckHealth):
                 self._flaws[action.request] = flaws_now(self.truth, self.losses)
         elif isinstance(action, Fire):
             self.truth.suspected |= action.suspects
@@ -210,7 +220,7 @@ class Judge:
             segment = self.truth.topic(segment_id.range_id.topic).segment(segment_id)
             if segment is not None:
                 self._follow_healing(before, after, segment)
-                yield from breaches_of(COPY_INVARIANTS, self.truth, segment)
+                yield from breaches_of(OF_SEGMENTS, self.truth, segment)
                 if not is_loss and _has_all(before, segment) and not _has_all(after, segment):
                     removal = Removal(before.disk, segment, self.losses)
                     yield from breaches_of([no_needed_copy_is_removed], self.truth, removal)
@@ -247,12 +257,12 @@ class Judge:
             history.append(replace(listing, latest_clock=truth.latest_clock))
             change = latest_change(truth, name)
             assert change is not None
-            yield from breaches_of(LISTING_INVARIANTS, truth, change)
+            yield from breaches_of(OF_CHANGES, truth, change)
             # `was` is the segment before the change, or None if it has just been opened.
             for was, segment in change.segments:
                 if was is None:
                     self.losses.note_opening(before, segment)
-                yield from breaches_of(COPY_INVARIANTS, truth, segment)
+                yield from breaches_of(OF_SEGMENTS, truth, segment)
                 relisting = Relisting(segment, self._ruled_out)
                 yield from breaches_of([no_lost_disk_is_listed_after_a_yes], truth, relisting)
 
@@ -262,7 +272,7 @@ class Judge:
         call = replace(begun, result=response.result, until=truth.index_for(begun.operation))
         self.calls[call.request] = call
         before, truth.promised = truth.promised, truth.promised_after(call)
-        yield from breaches_of(ANSWER_INVARIANTS, truth, call)
+        yield from breaches_of(OF_ANSWERS, truth, call)
         if call.request in self._flaws:
             # The request is a health check.
             yield from self._health_told(call, self._flaws[call.request])
@@ -271,7 +281,7 @@ class Judge:
             for range_id, end in truth.promised.items():
                 if before.get(range_id) != end:
                     for segment in truth.log(range_id).segments[-1:]:
-                        yield from breaches_of(COPY_INVARIANTS, truth, segment)
+                        yield from breaches_of(OF_SEGMENTS, truth, segment)
 
     def _health_told(self, call: Call, flaws: Flaws) -> Iterator[Breach]:
         """Check the reply to a health check. `flaws` is what was wrong when it was requested."""

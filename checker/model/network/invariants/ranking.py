@@ -8,7 +8,7 @@ from malachi_model.checker.model.network.invariants import (
     listing_invariants,
     service_invariants,
 )
-from malachi_model.checker.model.network.invariants.answer_invariants import ANSWER_INVARIANTS
+from malachi_model.checker.model.network.invariants.judge import OF_ANSWERS
 from malachi_model.checker.model.network.invariants.operator_invariants import (
     an_answer_on_health_is_true,
 )
@@ -33,7 +33,7 @@ _INVARIANTS: Mapping[Rank, Iterable[Callable[..., str | None]]] = {
         listing_invariants.no_record_expires_before_its_time,
         listing_invariants.no_committed_position_is_forgotten,
     ),
-    Rank.WRONG_ANSWER: (*ANSWER_INVARIANTS, an_answer_on_health_is_true),
+    Rank.WRONG_ANSWER: (*OF_ANSWERS, an_answer_on_health_is_true),
     Rank.FAILED_REQUEST: (
         service_invariants.every_valid_request_succeeds,
         service_invariants.repeated_consumes_make_progress,

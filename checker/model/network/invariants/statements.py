@@ -8,14 +8,14 @@ import re
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.invariants.judge import SAFETY_INVARIANTS
+from malachi_model.checker.model.network.invariants.judge import OWN, SAFETY_INVARIANTS
 from malachi_model.checker.model.network.invariants.message_judge import (
     each_message_keeps_its_guarantee,
 )
 from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
-    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS)
+    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS, *OWN.all)
 }
 """The safety and liveness invariants, by name."""
 ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
@@ -53,4 +53,5 @@ def invariant_named(name: str) -> Callable[..., str | None]:
 
 def statement_of(invariant: str) -> Statement:
     """Return the rule's id and the sentence of an invariant."""
-    return statement_in(invariant_named(invariant))
+    clause, sentence = statement_in(invariant_named(invariant))
+    return Statement(clause or "own", sentence or invariant)

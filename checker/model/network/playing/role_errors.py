@@ -75,7 +75,10 @@ def _first_wrong_result(player: Player) -> tuple[int, RuleError] | None:
 
 def checked(roles: Roles) -> Roles:
     """Return slower roles, which raise RuleError for a result that has the wrong type."""
-    return Roles(**{it.name: _checked(it.name, getattr(roles, it.name)) for it in fields(roles)})
+    # The network checks every result of a client anyway.
+    names = [role.name for role in fields(Roles) if role.name != "client"]
+    steps = {name: _checked(name, getattr(roles, name)) for name in names}
+    return Roles(**steps, client=roles.client)
 
 
 def _checked(role: str, step: StepFunction) -> StepFunction:

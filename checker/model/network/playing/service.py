@@ -51,6 +51,7 @@ from malachi_model.checker.model.network.invariants.service_invariants import (
     the_cluster_comes_to_rest,
 )
 from malachi_model.checker.model.network.invariants.truth import Call, Truth, results_in
+from malachi_model.checker.model.network.playing.added_requests import draw_added_kind, draw_by_type
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.rounds import (
     HOPS,
@@ -260,6 +261,8 @@ class Service:
             request = player.next_request(client)
             if client == WRITER:
                 operation: Operation = self.workload.produce(request, self.plan.names[0])
+            elif added := draw_added_kind(player, self.workload):
+                operation = draw_by_type(added, self.workload, request)
             else:
                 operation = self.workload.draw(request)
             frontend = self.dice.choice(self.frontends)
@@ -337,7 +340,7 @@ class Service:
             call = self.truth.calls[request]
             if not is_unavailable(call.result) or tries >= self._tries_for(call):
                 break
-            request = self.player.ask(request.client, frontend, call.operation)
+            request = self.player.ask(request.client, frontend, call.wanted)
         return call
 
     def _tries_for(self, call: Call) -> int:

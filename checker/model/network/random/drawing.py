@@ -15,6 +15,7 @@ import heapq
 import itertools
 from collections.abc import Callable
 
+from malachi_model.checker.model.network.playing.added_requests import added_asks
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.rounds import MOST_MESSAGES
 from malachi_model.checker.model.network.playing.service import CLIENTS, Serve, Service
@@ -312,6 +313,8 @@ class Drawer:
 
     def _ask(self, operation: Operation | None = None) -> None:
         """Let a client make a request. One whose last request has no reply may give that up."""
+        for added in added_asks(self.player, self.workload):
+            self._do(added)
         dice = self.dice
         index = dice.randrange(len(self._clients))
         request = self.player.next_request(self._clients[index])

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import count, product
 
+from malachi_model.checker.model.network.playing.added_requests import added_asks
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.rounds import ROUND_MS
 from malachi_model.checker.model.network.playing.workload import KINDS, SHORT_BATCHES
@@ -225,6 +226,8 @@ class Episodes:
 
         `wanted` is an operation, the name of a kind of operation, or None for a drawn kind.
         """
+        for added in added_asks(self.player, self.workload):
+            self.traffic.do(added)
         request = self._next_request()
         if wanted is None:
             wanted = self.workload.draw(request)

@@ -68,6 +68,13 @@ class Bounds:
     healing_window: int = 4
     healing_patience: int = 4
 
+    client_retries: int = 0
+    """How many further requests the client may send for each line of `requests`."""
+    client_timeouts: int = 0
+    """How often, in all, a client stops waiting. Its request may go on, or its reply be lost."""
+    client_restarts: int = 0
+    """How often, in all, a client crashes while it waits."""
+
     @property
     def is_uncut(self) -> bool:
         """Whether this is a lossy-network scope, in which any message may be lost or repeated.

@@ -24,7 +24,13 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.network.invariants.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.network.invariants.copy_invariants import COPY_INVARIANTS
-from malachi_model.checker.model.network.invariants.judge import breaches_of
+from malachi_model.checker.model.network.invariants.judge import (
+    OF_ANSWERS,
+    OF_CHANGES,
+    OF_SEGMENTS,
+    OWN,
+    breaches_of,
+)
 from malachi_model.checker.model.network.invariants.listing_invariants import (
     LISTING_INVARIANTS,
     Change,
@@ -50,7 +56,7 @@ from malachi_model.checker.model.network.invariants.truth import (
     with_membership,
     with_new_records,
 )
-from malachi_model.checker.model.network.scopes.withheld import NO_CALLS, NO_STORES
+from malachi_model.checker.model.network.scopes.withheld import NO_CALLS, NO_STORES, guarded
 from malachi_model.checker.model.network.simulator.actions import Ask
 from malachi_model.checker.model.network.simulator.nodes import Layout
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
@@ -59,6 +65,7 @@ from malachi_model.reference.target.messages import (
     Forward,
     Message,
     Operate,
+    Operation,
     Response,
     TopicCommand,
 )
@@ -81,6 +88,8 @@ FAULTS = "faults"
 """The variable with the indices of the faults that have happened."""
 
 Calls = Map[RequestId, Call]
+Attempt = tuple[RequestId, Operation]
+"""The id of a client's first request for an operation, and what the client sends this time."""
 Harms = Mapping[str, str]
 """The harm in words, by the name of each invariant that is broken."""
 
@@ -97,7 +106,11 @@ class Invariants:
     """Their truth has no stores."""
 
 
-SAFETY = Invariants()
+BUILT_IN = Invariants()
+SAFETY = Invariants(
+    *(OWN.in_force(invariants, guarded) for invariants in (OF_SEGMENTS, OF_CHANGES, OF_ANSWERS))
+)
+"""The built-in invariants, with those that `spec/own_invariants.py` adds or replaces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,9 +235,12 @@ class Judges:
             partly_healed=facts.partly_healed,
         )
 
-    def after_ask(self, facts: Facts, calls: Calls, ask: Ask) -> Calls:
-        """Return `calls` with a request that a client has just made."""
-        return calls.set(ask.request, self.truth(facts).begin(ask.request, ask.operation))
+    def after_ask(
+        self, facts: Facts, calls: Calls, ask: Ask, attempt: Attempt | None = None
+    ) -> Calls:
+        """Return `calls` with a request that a client has just made. See `Offer.attempt`."""
+        first, operation = attempt or (ask.request, ask.operation)
+        return calls.set(ask.request, self.truth(facts).begin_attempt(ask, operation, first))
 
     def after_answers(
         self, facts: Facts, calls: Calls, responses: Iterable[Response]
@@ -284,8 +300,9 @@ class Judges:
         """Say which request has not succeeded so far, or return None."""
         truth, live = self.truth(facts, calls), frozenset(self.layout.brokers)
         for request in sorted(calls):
-            if harm := every_valid_request_succeeds(truth, Answered(calls[request], live)):
-                return harm
+            answered = Answered(calls[request], live)
+            for breach in breaches_of([every_valid_request_succeeds], truth, answered):
+                return breach.harm
         return None
 
     def _judge_segments(self, facts: Facts, *stores: Store) -> Harms:
@@ -308,7 +325,8 @@ class Judges:
             begun = before.get(request) or truth.begin(request, ended.operation)
             if ended.result != begun.result:
                 # `after_answers` has erased when the request began, so that comes from `before`.
-                call = replace(begun, result=ended.result, until=truth.index_for(ended.operation))
+                until = truth.index_for(ended.operation)
+                call = replace(ended, since=begun.since, promised=begun.promised, until=until)
                 truth.calls = after.set(request, call)
                 truth.promised = truth.promised_after(call)
                 harms |= _harms(self.invariants.of_answers, truth, [call])

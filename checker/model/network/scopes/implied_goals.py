@@ -19,6 +19,7 @@ from functools import partial
 from malachi_model.checker.model.network.invariants.truth import request_name
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.scopes.bounds import Bounds
+from malachi_model.checker.model.network.scopes.client_offers import count_of
 from malachi_model.checker.model.network.scopes.ghosts import CALLS, Calls
 from malachi_model.checker.model.network.scopes.scope_lines import (
     Reader,
@@ -31,6 +32,7 @@ from malachi_model.checker.model.network.simulator.actions import (
     Deliver,
     Drop,
     Fire,
+    Interruption,
     MessageId,
 )
 from malachi_model.checker.model.network.simulator.nodes import Roles
@@ -74,6 +76,24 @@ def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]
         may_wait = verbs == {"waits"} and not _is_refused_in_order(ask, bounds, requests)
         if "gets" not in verbs and not may_wait:
             yield _success_of(ask.request, line)
+
+
+def goals_of_clients(bounds: Bounds) -> Iterator[Goal]:
+    """Yield the goals that a client retries, times out and restarts, if the scope allows that."""
+    if bounds.client_retries:
+        yield Goal("a client retries", (CALLS,), _has_retried)
+    if bounds.client_timeouts:
+        yield Goal("a client asks after a timeout", (CALLS,), partial(_has_asked_after, "timeout"))
+    if bounds.client_restarts:
+        yield Goal("a client asks after a restart", (CALLS,), partial(_has_asked_after, "restart"))
+
+
+def _has_retried(calls: Calls) -> bool:
+    return any(call.retry_of is not None for call in calls.values())
+
+
+def _has_asked_after(interruption: Interruption, calls: Calls) -> bool:
+    return count_of(interruption, calls) > 0
 
 
 def goals_of_faults(bounds: Bounds, variable: str) -> Iterator[Goal]:
@@ -123,8 +143,8 @@ def _is_refused_in_order(ask: Ask, bounds: Bounds, requests: Sequence[Ask]) -> b
     losses = "".join(f"; lost: {pattern}" for pattern in bounds.lost)
     lines = [line + losses for line in bounds.requests[: requests.index(ask) + 1]]
     player = play_first([*bounds.first, *lines], Reader(layout_of(bounds)), Roles())
-    call = player.truth.calls.get(ask.request)
-    return call is not None and isinstance(call.result, Refusal)
+    session = player.network.sessions.get(ask.request.client)
+    return session is not None and isinstance(session.reply, Refusal)
 
 
 def _success_of(request: RequestId, line: str) -> Goal:

@@ -27,6 +27,7 @@ from malachi_model.checker.model.network.scopes.bounds import Bounds
 from malachi_model.checker.model.network.scopes.ghosts import (
     CALLS,
     FACTS,
+    Attempt,
     Calls,
     Judges,
     Listed,
@@ -140,6 +141,14 @@ class Offer(NamedTuple):
     left: Hashable
     fresh_id: int = 0
     """The id that a store gives its disk, if this event makes it start with an empty one."""
+    attempt: Attempt | None = None
+    """For an `Ask`, what the client makes of it."""
+
+    def request(self) -> Request:
+        """Return the message that the client sends in an `Ask`."""
+        ask = self.happening
+        assert isinstance(ask, Ask)
+        return Request(ask.request, self.attempt[1] if self.attempt else ask.operation)
 
 
 class Source(NamedTuple):
@@ -241,7 +250,7 @@ class Reactions:
             raise
         except BaseException as error:
             # Only here is it known which of a step's events the role has failed on.
-            event = _label(self.name, offer.happening, ())
+            event = _label(self.name, offer, ())
             raise model_error_from(self.name, error, event) from error
 
     def _one(self, node: Node, offer: Offer) -> Reaction:
@@ -254,7 +263,7 @@ class Reactions:
             or _recorded_part(after) != _recorded_part(node)
             or bool(writes_in_step(node, after))
         )
-        label = _label(self.name, offer.happening, sends)
+        label = _label(self.name, offer, sends)
         return Reaction(offer, label, after, self._by_link(sends), responses, is_noted)
 
     def _by_link(self, sends: Sends) -> tuple[tuple[int, tuple[Message, ...], Link], ...]:
@@ -292,9 +301,8 @@ def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  
     match offer.happening:
         case Arrival(sender, to, message):
             return roles.step(node, Delivery(sender, message, now[to]))
-        case Ask(request, frontend, operation):
-            asked = Request(request, operation)
-            return roles.step(node, Delivery(request.client, asked, now[frontend]))
+        case Ask(request, frontend):
+            return roles.step(node, Delivery(request.client, offer.request(), now[frontend]))
         case Fire(name, suspects):
             return roles.step(node, Tick(now[name], suspects))
         case Restart():
@@ -332,9 +340,12 @@ def writes_in_step(before: Node, after: Node) -> tuple[Write, ...]:
     return tuple(sorted(writes_between(before, after, segment_ids=after.copies)))
 
 
-def _label(name: Address, happening: Happening, sends: Sends) -> str:
+def _label(name: Address, offer: Offer, sends: Sends) -> str:
     """Describe a step for a counterexample: its event, and any replies that it sends to clients."""
-    if isinstance(happening, Arrival):
+    happening = offer.happening
+    if isinstance(happening, Ask):
+        said = wording.action_text(happening, offer.request())
+    elif isinstance(happening, Arrival):
         said = wording.envelope_text(happening.sender, name, happening.message)
     else:
         said = wording.action_text(happening)
@@ -433,7 +444,7 @@ class AskRule(NodeRule):
         for reaction, (label, values) in zip(self.taken(node, offering), inherited, strict=True):
             assert isinstance(reaction.offer.happening, Ask)
             frontend, _old_calls, *links, _old_facts = values
-            begun = judges.after_ask(facts, calls, reaction.offer.happening)
+            begun = judges.after_ask(facts, calls, reaction.offer.happening, reaction.offer.attempt)
             new_facts, new_calls = judges.after_answers(facts, begun, reaction.responses)
             outcomes.append(Outcome(label, (frontend, new_calls, *links, new_facts)))
         return outcomes

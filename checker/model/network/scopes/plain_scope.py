@@ -29,6 +29,7 @@ from malachi_model.checker.model.network.invariants.service_invariants import (
 from malachi_model.checker.model.network.random.random_runs import Run
 from malachi_model.checker.model.network.scopes import implied_goals
 from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.network.scopes.client_offers import ScopeClient
 from malachi_model.checker.model.network.scopes.ghosts import (
     CALLS,
     FACTS,
@@ -74,9 +75,10 @@ from malachi_model.checker.model.network.simulator.actions import (
     SetClock,
     Stop,
 )
+from malachi_model.checker.model.network.simulator.clients import Session, bypass, session_after
 from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
 from malachi_model.checker.search.model import Goal, Limit, Model, ProgressGoal
-from malachi_model.reference.target.messages import Request
+from malachi_model.reference.target.messages import Request, Unavailable
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker
 
@@ -88,8 +90,12 @@ class TargetScope:
         self.bounds = bounds
         self.layout = layout_of(bounds)
         self.reader = reader = Reader(self.layout)
+        self._client = roles.client
+        if bounds.is_uncut:  # The covering search has to know all requests beforehand.
+            roles = replace(roles, client=bypass)
         self.first = play_first(bounds.first, reader, roles)
         """The run of the setup lines. Its `breaches` are the violations that ended it, if any."""
+        reader.retries = bounds.client_retries
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
@@ -109,6 +115,17 @@ class TargetScope:
         """The initial state of each node."""
         self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
         self._check_uncut_lines()
+
+    def needs_client(self) -> bool:
+        """Whether the client, which a covering search leaves out, changes or retries a request."""
+        sessions: dict[Address, Session] = {}
+        for ask in self.asks:
+            session = session_after(self._client, sessions.get(ask.request.client), ask)
+            sessions[ask.request.client] = session = session._replace(reply=Unavailable())
+            retries = any(session.retries(self._client, after) for after in session.endings())
+            if retries or session.sent != ask.operation:
+                return True
+        return False
 
     def _suspected(self) -> frozenset[Broker]:
         """Return the brokers that may be suspected when a vnode decides on a retirement."""
@@ -200,6 +217,7 @@ class TargetScope:
         """Yield the goals that say that each line has its effect in some run."""
         yield from implied_goals.goals_of_first(self.bounds, self.first)
         yield from implied_goals.goals_of_requests(self.bounds, self.requests)
+        yield from implied_goals.goals_of_clients(self.bounds)
         yield from implied_goals.goals_of_faults(self.bounds, FAULTS)
         yield from implied_goals.goals_of_ticks(self.bounds, self.ticks, self.first)
         yield from implied_goals.goals_of_liveness(self.bounds, self.asks)
@@ -268,11 +286,15 @@ class TargetScope:
     def sources(self) -> Iterator[tuple[Address, Source]]:
         """Yield each node with each variable that offers it events."""
         # A source has its step's name, its rule's name, its variable, and what yields its offers.
-        askers = dict.fromkeys((ask.request.client, ask.frontend) for ask in self.requests)
-        for client, frontend in askers:
-            own = [each for each in self.requests if each.request.client == client]
-            offers = partial(_next_request, own, frontend)
-            yield frontend, Source(f"{client} asks {frontend}", "ask", CALLS, offers)
+        askers = [(ask.request.client, ask.frontend) for ask in self.requests]
+        if self.bounds.client_retries:  # A retry may go to any frontend.
+            askers = [(name, to) for name, _ in askers for to in self.layout.frontends]
+        network = self.first.network
+        for name, frontend in dict.fromkeys(askers):
+            lines = tuple(ask for ask in self.requests if ask.request.client == name)
+            client = ScopeClient(network.client, self.bounds, network.sessions.get(name), lines)
+            offers = partial(client.offers, frontend)
+            yield frontend, Source(f"{name} asks {frontend}", "ask", CALLS, offers)
         pairs = [(sender, to) for sender, peers in self.wiring.peers.items() for to in peers]
         for sender, to in (*self._client_links(), *pairs):
             name = link_name(sender, to)
@@ -343,17 +365,6 @@ def _victim(fault: Fault) -> Address:
     return fault.node if isinstance(fault, Restart | Stop) else fault.broker
 
 
-def _next_request(own: Sequence[Ask], frontend: Address, calls: Calls) -> Iterator[Offer]:
-    """Offer a client's next request, if it goes to `frontend` and all before it have replies."""
-    for ask in own:
-        if ask.request not in calls:
-            if ask.frontend == frontend:
-                yield Offer(ask, left=calls)  # The step itself adds the request to `calls`.
-            return
-        if calls[ask.request].result is None:
-            return
-
-
 def _next_tick(own: Sequence[Fire], count: int) -> Iterator[Offer]:
     """Offer the next of a node's ticks, if there is one after the `count` that have happened."""
     return (Offer(tick, count + 1) for tick in own[count : count + 1])
@@ -376,6 +387,11 @@ def _in_words(bounds: Bounds, free: Sequence[Address]) -> dict[str, str]:
         "faults": faults if bounds.faults else "none",
         "messages": f"each arrives {how_often}, in any order{never}",
     }
+    if bounds.client_retries or bounds.client_timeouts or bounds.client_restarts:
+        words["clients"] = (
+            f"retries of each request: {bounds.client_retries}; timeouts: {bounds.client_timeouts};"
+            f" restarts: {bounds.client_restarts}"
+        )
     if bounds.is_uncut:
         words["most_segments"] = f"segments for each range: {bounds.most_segments}"
         words["most_moves"] = f"replaced replicas: {bounds.most_moves}"

@@ -95,9 +95,10 @@ def coverage_of(reached: Collection[str]) -> RoleCoverage:
 
 
 def _modules() -> Iterator[ModuleType]:
-    """Yield the imported modules of `reference/target`."""
+    """Yield the imported modules of `reference/target` that nodes run."""
     prefix = f"{target.__name__}."
-    return (sys.modules[name] for name in sorted(sys.modules) if name.startswith(prefix))
+    names = sorted(sys.modules.keys() - {f"{prefix}client"})
+    return (sys.modules[name] for name in names if name.startswith(prefix))
 
 
 class _ProbedModule(NamedTuple):

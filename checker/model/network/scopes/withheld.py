@@ -65,7 +65,7 @@ def guarded(invariant: Callable[..., str | None]) -> Callable[..., str | None]:
     """Return an invariant that raises WithheldError if it reads what a search does not keep."""
 
     @wraps(invariant)
-    def harm(truth: Truth, subject: object) -> str | None:
+    def harm(truth: Truth, subject: object, *built_in: str | None) -> str | None:
         absent = "calls" if isinstance(subject, Segment) else "stores"
         visible = _hiding(truth, (absent, "suspected", "latest_clock"))
         visible.listings = Map(
@@ -78,7 +78,7 @@ def guarded(invariant: Callable[..., str | None]) -> Callable[..., str | None]:
         if isinstance(subject, Change):
             before, after = visible.history(subject.after.topic.name)[-2:]
             subject = subject._replace(before=before, after=after)
-        return invariant(visible, subject)
+        return invariant(visible, subject, *built_in)
 
     return failing_after_a_refusal(harm)
 

@@ -7,7 +7,7 @@ or `Drop` names them.
 """
 
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from malachi_model.reference.target.messages import Message, Operation
 from malachi_model.reference.target.values import Address, RequestId
@@ -30,6 +30,10 @@ class Envelope(NamedTuple):
     message: Message
 
 
+Interruption = Literal["timeout", "restart"]
+"""What keeps a client from seeing the reply to its request."""
+
+
 @dataclass(frozen=True, slots=True)
 class Ask:
     """A client sends a request to a frontend."""
@@ -37,6 +41,11 @@ class Ask:
     request: RequestId
     frontend: Address
     operation: Operation
+    """What the application wants. The client decides what it sends for that: see `clients`."""
+    after: Interruption | None = None
+    """How the client's previous request has ended. By default with its reply, if it has one."""
+    is_retry: bool = False
+    """Whether the client sends it of its own accord, for the operation of its previous request."""
 
 
 @dataclass(frozen=True, slots=True)

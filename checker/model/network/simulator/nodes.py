@@ -20,6 +20,7 @@ from malachi_model.checker.model.network.simulator.revisions import (
     module_in,
     why_unknown,
 )
+from malachi_model.reference.target import client as clients
 from malachi_model.reference.target import coordinator, frontend, ring, store, topics, vnode
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
@@ -48,6 +49,7 @@ class Roles:
     store: Callable[[Store, Any], tuple[Store, Sends]] = store.step
     vnode: Callable[[Vnode, Any], tuple[Vnode, Sends]] = vnode.step
     coordinator: Callable[[Coordinator, Any], tuple[Coordinator, Sends]] = coordinator.step
+    client: Callable[[clients.Client, Any], clients.Stepped] = clients.step
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
         """Let a node take one step."""

@@ -24,6 +24,13 @@ from malachi_model.checker.model.network.simulator.actions import (
     SetClock,
     Stop,
 )
+from malachi_model.checker.model.network.simulator.clients import (
+    ClientStep,
+    Session,
+    bypass,
+    can_ask,
+    session_after,
+)
 from malachi_model.checker.model.network.simulator.nodes import (
     Event,
     Layout,
@@ -34,9 +41,17 @@ from malachi_model.checker.model.network.simulator.nodes import (
     with_blank_disk,
     with_erased_copy,
 )
+from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.network.simulator.steps import Step
 from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
-from malachi_model.reference.target.messages import AddBroker, Message, Request, Send, Sends
+from malachi_model.reference.target.messages import (
+    AddBroker,
+    Message,
+    Request,
+    Response,
+    Send,
+    Sends,
+)
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Disk
 from malachi_model.spec.values import replace
@@ -57,6 +72,11 @@ class Played(NamedTuple):
     step: Step[Node, Event] | None = None
     """The step of its role, if it took one. That begins with what a fault has left of the node."""
 
+    @property
+    def carried(self) -> Message | None:
+        """The message that arrived or was lost, or the request that a client has sent."""
+        return self.sent[0].message if self.sent and isinstance(self.action, Ask) else self.message
+
 
 class Network:
     """The nodes of one cluster, and the messages between them and their clients."""
@@ -65,6 +85,8 @@ class Network:
         self.layout = layout
         self.roles = roles
         self.nodes = first_nodes(layout)
+        self.sessions: dict[Address, Session] = {}
+        """Each client that has sent a request. The one that did so last is last."""
         self.stopped: set[Address] = set()
         self.dead: set[Address] = set()
         """Those of the stopped nodes that never start again."""
@@ -83,6 +105,11 @@ class Network:
         self._counts: dict[tuple[Address, Address, str], int] = {}
         """How many messages were sent so far, by sender, receiver and kind."""
         self._last_disk_id = max(disk.id for disk in layout.disks)
+
+    @property
+    def client(self) -> ClientStep:
+        """The step function of the clients."""
+        return self.roles.client if self.layout.revision == LATEST else bypass
 
     def install(self, broker: Broker) -> Disk:
         """Add a running, empty store for a broker that an operator may later add to the cluster."""
@@ -122,7 +149,8 @@ class Network:
             case Ask(operation=AddBroker(disk)) if disk.broker not in self.layout.brokers:
                 return False  # An operator adds only a broker whose store is running.
             case Ask():
-                return action.frontend in self.layout.frontends
+                is_willing = can_ask(self.client, self.sessions.get(action.request.client), action)
+                return is_willing and action.frontend in self.layout.frontends
             case Elapse(ms):
                 return ms >= 0
             case _:
@@ -135,9 +163,8 @@ class Network:
         match action:
             case Fire(node, suspects):
                 return self._step(action, node, Tick(self.clock_of(node), suspects))
-            case Ask(request, frontend, operation):
-                sends = (Send(frontend, Request(request, operation)),)
-                return Played(action, sent=self._send(request.client, sends))
+            case Ask():
+                return self._ask(action)
             case Drop():
                 return Played(action, self.in_flight.pop(action.id))
             case Stop(node):
@@ -164,6 +191,19 @@ class Network:
                 return Played(action)
             case _:
                 assert_never(action)
+
+    def _ask(self, ask: Ask) -> Played:
+        """Let a client take its steps, and put its request in flight."""
+        name = ask.request.client
+        session = session_after(self.client, self.sessions.pop(name, None), ask)
+        self.sessions[name] = session
+        sends = (Send(ask.frontend, Request(ask.request, session.sent)),)
+        return Played(ask, sent=self._send(name, sends))
+
+    def _note_reply(self, response: Response) -> None:
+        session = self.sessions.get(response.request.client)
+        if session is not None and session.ask.request == response.request:
+            self.sessions[response.request.client] = session._replace(reply=response.result)
 
     def _deliver(self, action: Deliver) -> Played:
         """Hand a message to its receiver. A client or a stopped node takes no step on it."""
@@ -208,6 +248,8 @@ class Network:
             # their constructors do, in half the time.
             message_id = tuple.__new__(MessageId, (*link, number))
             self.in_flight[message_id] = message
+            if type(message) is Response:
+                self._note_reply(message)
             envelopes.append(tuple.__new__(Envelope, (message_id, message)))
         if self.remembers:
             self.sent.update(envelopes)

@@ -60,7 +60,7 @@ from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from malachi_model.checker.model.network.scopes.ghosts import SAFETY, Invariants, Judges
+from malachi_model.checker.model.network.scopes.ghosts import BUILT_IN, SAFETY, Invariants, Judges
 from malachi_model.checker.model.network.scopes.goals import conditions_of
 from malachi_model.checker.model.network.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.network.scopes.scope_runs import played
@@ -160,7 +160,7 @@ def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
     Each failed shortcut starts a new attempt, until one gives a verdict or reaches a limit.
     """
     # A user's own invariant may read other segments or old metadata, so it gets no slim search.
-    method = Method(is_slim=scope.judges.invariants == SAFETY, is_loose=True)
+    method = Method(is_slim=scope.judges.invariants == BUILT_IN, is_loose=True)
     while True:
         attempt = Attempt(scope, model, limits, method)
         try:
@@ -503,6 +503,7 @@ class Attempt:
             has_given_up=has_given_up,
             notes=tuple(self.notes),
             sampled=tuple(self._sampled_parts()),
+            left_out=("the client",) if self.scope.needs_client() else (),
         )
         return with_verdict(report)
 

@@ -1,0 +1,47 @@
+"""Finds the requests, and the fields of requests, that a change of the design has added.
+
+The checker knows what today's requests mean. It draws, reads and prints any others by their types.
+"""
+
+from collections.abc import Mapping
+from dataclasses import fields
+from typing import Any, get_args, get_type_hints
+
+from malachi_model.reference.target.messages import Operation
+
+KNOWN_FIELDS: Mapping[str, tuple[str, ...]] = {
+    "Produce": ("topic", "records"),
+    "Consume": ("range_id", "cursor", "max_records"),
+    "Describe": ("topic",),
+    "Roll": ("range_id",),
+    "Commit": ("group", "range_id", "cursor"),
+    "GetCommitted": ("group", "range_id"),
+    "AddVnode": ("vnode",),
+    "AddBroker": ("disk", "attributes"),
+    "RetireBroker": ("broker",),
+    "CheckHealth": (),
+    "CreateTopic": ("topic", "bits"),
+    "SealTopic": ("topic",),
+    "DeleteTopic": ("topic",),
+    "BindTopicPolicy": ("topic", "policy"),
+    "SplitRange": ("range_id",),
+    "MergeRanges": ("first", "second"),
+}
+
+
+def is_new(kind: type) -> bool:
+    """Whether the checker does not know what a kind of request means."""
+    return kind.__name__ not in KNOWN_FIELDS
+
+
+def new_fields(kind: type) -> dict[str, Any]:
+    """Return the type of each field of a request whose meaning the checker does not know."""
+    known = KNOWN_FIELDS.get(kind.__name__, ())
+    names = [field.name for field in fields(kind) if field.name not in known]
+    return {name: get_type_hints(kind)[name] for name in names}
+
+
+EXTENDED: tuple[type, ...] = tuple(
+    kind for kind in get_args(Operation) if is_new(kind) or new_fields(kind)
+)
+"""The kinds of requests that are new, or have a new field."""
