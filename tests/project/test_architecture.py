@@ -69,6 +69,8 @@ def is_in(name: str, package: str) -> bool:
 )
 def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> None:
     inside = [path for path in modules() if is_in(dotted(path), package)]
+    # A user's invariants are about the messages of the target.
+    inside = [path for path in inside if dotted(path) != "spec.own_invariants"]
 
     found = [
         (name_of(path), name)

@@ -49,9 +49,9 @@ def test_each_safety_invariant_is_called_and_reads_nothing_that_a_search_leaves_
 @pytest.mark.parametrize(
     ("kind", "field"),
     [
-        ("COPY_INVARIANTS", "calls"),
-        ("LISTING_INVARIANTS", "stores"),
-        ("ANSWER_INVARIANTS", "stores"),
+        ("OF_SEGMENTS", "calls"),
+        ("OF_CHANGES", "stores"),
+        ("OF_ANSWERS", "stores"),
     ],
 )
 def test_an_invariant_that_reads_what_a_search_leaves_out_is_noticed(monkeypatch, kind, field):

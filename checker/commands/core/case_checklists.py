@@ -13,6 +13,7 @@ from malachi_model.checker.model.cases.case_types import (
     TargetCase,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult
+from malachi_model.checker.model.network.own_design import limits_of_own_design
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.model.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -40,6 +41,9 @@ def cases_checklist(
     results = [result for _, result in played]
     items = [case_item(str(path), result) for path, result in played]
     left_out = dict.fromkeys(item for result in results for item in optional_items(result))
+    limits = [FROZEN] if any(frozen_revision(result.case) for result in results) else []
+    if any(isinstance(result.case, TargetCase) for result in results):
+        limits += limits_of_own_design()
     next_step = ""
     if not is_told and any(isinstance(item, Failed) for item in items):
         next_step = "add --story to see what each step changed."
@@ -47,7 +51,7 @@ def cases_checklist(
         protocol=joined_protocols(protocol_of_case(result.case) for result in results),
         claim=claim_of_cases(results),
         items=[*items, *unplayed, *left_out],
-        limits=FROZEN if any(frozen_revision(result.case) for result in results) else "",
+        limits=" ".join(limits),
         next_step=next_step,
     )
 

@@ -9,13 +9,14 @@ from pathlib import Path
 from malachi_model.checker.commands.core import random_runs
 from malachi_model.checker.commands.core.check_items import unfinished
 from malachi_model.checker.commands.core.check_summary import pass_claim
-from malachi_model.checker.commands.core.protocols import Protocol
+from malachi_model.checker.commands.core.protocols import TARGET, Protocol
 from malachi_model.checker.commands.core.random_runs import (
     Playing,
     Sampled,
     ShrunkRun,
 )
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.network.own_design import limits_of_own_design
 from malachi_model.checker.model.sampling.campaign import Tally
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
@@ -143,6 +144,8 @@ class Simulating:
         """Return the verdict on the runs."""
         tally, name = sampled.tally, "the random runs"
         limits = [f"{self.shard.partial_warning().capitalize()}."] if self.shard else []
+        if self.protocol is TARGET:
+            limits += limits_of_own_design()
         next_step = ""
         item: Item
         if failure is not None:

@@ -1,14 +1,15 @@
-"""Says in a verdict how a user's invariants, client and requests have changed what was checked."""
+"""Says in a verdict how a user's invariants and requests have changed what was checked."""
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.network.invariants.judge import OWN
 from malachi_model.checker.model.network.simulator.new_requests import EXTENDED, is_new
 from malachi_model.checker.support.wording import listed
 
 
 def limits_of_own_design() -> Iterator[str]:
     """Yield a sentence on the replaced invariants and on the new requests, if there are any."""
+    from malachi_model.checker.model.network.invariants.judge import OWN  # noqa: PLC0415 - slow to import
+
     if replaced := [invariant.__name__ for invariant in OWN.replacing]:
         yield f"You have replaced {listed(replaced)}."
     if added := [invariant.__name__ for some in OWN.added.values() for invariant in some]:
