@@ -1,6 +1,7 @@
 """The data types of a case (a list of steps with expected results) and of its result."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -208,7 +209,9 @@ class Violated:
     def text(self) -> str:
         """Return the message for this violation, with its clause and any known finding."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
-        said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quote_clause(self.clause)}"
+        said = f"{where} {self.law} [{self.clause}]: {self.sentence}"
+        with suppress(KeyError):  # A user's own invariant need not have a rule.
+            said += f"\n  {quote_clause(self.clause)}"
         if self.finding is None:
             return said
         name = self.finding.partition(" ")[0]

@@ -29,14 +29,22 @@ KNOWN_FIELDS: Mapping[str, tuple[str, ...]] = {
 }
 
 
+def _known_fields(kind: type) -> tuple[str, ...] | None:
+    """Return the known fields of a kind of request. A subclass means what its base class does."""
+    for base in kind.__mro__:
+        if base.__name__ in KNOWN_FIELDS:
+            return KNOWN_FIELDS[base.__name__]
+    return None
+
+
 def is_new(kind: type) -> bool:
     """Whether the checker does not know what a kind of request means."""
-    return kind.__name__ not in KNOWN_FIELDS
+    return _known_fields(kind) is None
 
 
 def new_fields(kind: type) -> dict[str, Any]:
     """Return the type of each field of a request whose meaning the checker does not know."""
-    known = KNOWN_FIELDS.get(kind.__name__, ())
+    known = _known_fields(kind) or ()
     names = [field.name for field in fields(kind) if field.name not in known]
     return {name: get_type_hints(kind)[name] for name in names}
 

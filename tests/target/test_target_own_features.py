@@ -1,0 +1,79 @@
+"""A feature with its own client, requests and guarantees is checked without an edit of the checker.
+
+The test of `docs/guides/try-a-design-change.md` runs both designs of idempotent producers.
+"""
+
+import re
+import subprocess
+
+import pytest
+
+from malachi_model.checker.model.cases.case_types import Violated
+from testbed.checkouts import ROOT, Checkout
+
+DATA = ROOT / "tests/data"
+RECEIPTS = ("idempotent_producers/naive", "idempotent_producers/receipts")
+FORGET = "new_request/forget"
+SIMULATE = ("simulate", "--protocol", "target", "--runs")
+SCOPE = """
+[forget]
+sentence = "A duplicate of a Forget meets a later commit."
+[forget.network]
+brokers = 1
+replicas = 1
+repeats = true
+first = ["p0 asks f1 to commit 0:0 in t/r0"]
+requests = ["o1 asks f1 to Forget group=g range_id=t/r0", "p1 asks f1 to commit 0:0 in t/r0"]
+"""
+
+
+def checkout_with(folder, *patches):
+    copy = Checkout(folder)
+    for name in patches:
+        subprocess.run(["git", "apply", "-C1", DATA / f"{name}.patch"], cwd=copy.root, check=True)
+    return copy
+
+
+@pytest.mark.parametrize("example", ["idempotent_producers", "new_request"])
+def test_an_example_changes_no_file_of_the_checker(example):
+    text = "".join(patch.read_text("utf-8") for patch in (DATA / example).glob("*.patch"))
+
+    assert set(re.findall(r"(?m)^\+\+\+ b/(\w+)/", text)) == {"reference", "spec"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mistake", ["no-stale-guard", "split-drops-receipts"])
+def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistake):
+    copy = checkout_with(tmp_path, *RECEIPTS, f"idempotent_producers/mistake-{mistake}")
+
+    done = copy.run(*SIMULATE, "1000")
+
+    assert done.returncode == 1, done.stderr
+    assert re.search("stored (twice|more than once)", " ".join(done.stdout.split()))
+
+
+@pytest.mark.slow
+def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
+    copy = checkout_with(tmp_path, FORGET, "new_request/mistake-not-remembered")
+    (copy.root / "forget.toml").write_text(SCOPE, "utf-8")
+
+    drawn = copy.run(*SIMULATE, "1000", "--out", "saved")
+    replayed, searched = copy.run("run", "saved"), copy.run("check", "forget.toml")
+
+    assert (drawn.returncode, replayed.returncode, searched.returncode) == (1, 0, 1)
+    assert "Forget group " in drawn.stdout
+    for done in (drawn, replayed, searched):
+        assert "violates a_request_changes_positions_once" in done.stdout
+        assert "You have replaced no_committed_position_is_forgotten." in done.stdout
+
+
+def test_a_case_reports_the_violation_of_an_invariant_that_cites_no_rule():
+    assert Violated(3, "mine", "own", "it is wrong").text().endswith("mine [own]: it is wrong")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("patches", [RECEIPTS, (FORGET,)], ids=["receipts", "forget"])
+def test_a_right_design_raises_no_alarm(tmp_path, patches):
+    done = checkout_with(tmp_path, *patches).run(*SIMULATE, "1000")
+
+    assert done.returncode == 0, done.stdout + done.stderr
