@@ -42,6 +42,7 @@ def test_an_example_changes_no_file_of_the_checker(example):
 
 
 @pytest.mark.slow
+@pytest.mark.long_except("split-drops-receipts")
 @pytest.mark.parametrize("mistake", ["no-stale-guard", "split-drops-receipts"])
 def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistake):
     copy = checkout_with(tmp_path, *RECEIPTS, f"idempotent_producers/mistake-{mistake}")
