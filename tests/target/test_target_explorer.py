@@ -175,7 +175,7 @@ def test_any_choices_lead_to_a_link_and_a_case_that_play_again(seed):
         ("target", {"search": 5}, "check --protocol target"),
         ("target", {"save": True}, "at least one step"),
         ("T999", {}, "there is no defect 'T999'"),
-        ("open=target&revision=4", {}, "revision 4 of the target protocol is unknown"),
+        ("open=target&revision=99", {}, "revision 99 of the target protocol is unknown"),
         ("open=target&revision=x", {}, "`revision` is no number"),
         ("open=target&revision=1", {"beside": "T71"}, "which lacks T71"),
         ("open=T999&steps=next", {}, "revision 1 .* has no stored run 'T999'"),

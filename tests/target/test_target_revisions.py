@@ -1,4 +1,4 @@
-"""Revision 1 of the target protocol is played as its release played it."""
+"""Each frozen revision of the target protocol is played as its release played it."""
 
 import json
 import re
@@ -50,7 +50,11 @@ from tests.support.releases import hash_of_sent
 
 RELEASE_OF = {1: "0434f99f", 2: "b518dc47", 3: "8c3ac871"}
 RELEASE = RELEASE_OF[1]
-HASH_OF_ARCHIVE = {"revision1.zip": "c50e5b17b283a1fb", "revision2.zip": "98d633c7c1c261f3"}
+HASH_OF_ARCHIVE = {
+    "revision1.zip": "c50e5b17b283a1fb",
+    "revision2.zip": "98d633c7c1c261f3",
+    "revision3.zip": "e2f8376d10ae349e",
+}
 each_frozen_revision = pytest.mark.parametrize("revision", REVISIONS[:-1])
 
 
@@ -193,11 +197,11 @@ def test_a_case_that_names_no_revision_is_of_the_first(line, tmp_path):
     ("old", "new", "said"),
     [
         ("[target]", "[target]\nrevision = 2", "in flight: v1 -> b1: Probe #1"),
-        ("[target]", "[target]\nrevision = 4\nmore = 1", "revision 4 of the target protocol is"),
-        ("[target]", "[target]\nrevision = 0", "this release has 1, 2 and 3"),
-        ("[target]", "[target]\nrevision = true", "revision must be the integer 1, 2 or 3"),
-        ("[target]", '[target]\nrevision = "2"', "revision must be the integer 1, 2 or 3"),
-        ("[target]", '[target]\nnewcomers = [{broker = "b2", id = 0}]', "name revision 3"),
+        ("[target]", "[target]\nrevision = 99\nmore = 1", "revision 99 of the target protocol is"),
+        ("[target]", "[target]\nrevision = 0", "this release has 1, 2, 3 and 4"),
+        ("[target]", "[target]\nrevision = true", "revision must be the integer 1, 2, 3 or 4"),
+        ("[target]", '[target]\nrevision = "2"', "revision must be the integer 1, 2, 3 or 4"),
+        ("[target]", '[target]\nnewcomers = [{broker = "b2", id = 0}]', "name revision 4"),
         ("replicas = 1", "replicas = 1\ngrace = 2", "settings.grace is not in revision 1"),
         ('"Produce"', '"CheckHealth"', "CheckHealth is not in revision 1"),
         ("v1 -> f1: View", "v1 -> b1: Probe", "Probe is not in revision 1"),

@@ -17,7 +17,7 @@ from malachi_model.reference.target import messages
 
 FIRST = 1
 """The revision of a case, a link or a role's program that names none."""
-LATEST = 3
+LATEST = 4
 """The revision in `reference/target`. Each earlier one has an archive in the folder `FROZEN`."""
 REVISIONS = tuple(range(FIRST, LATEST + 1))
 _CACHE_IGNORES = ("frozen",)  # it reads an archive, but only the latest revision is ever searched
