@@ -9,7 +9,7 @@ from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.target_cases import case_of_run
 from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.playing.service import CONDITIONAL_OPTIONS
+from malachi_model.checker.model.network.playing.service_options import CONDITIONAL_OPTIONS
 from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST, REVISIONS
 from tests.commands.verdicts.of_judge import SERVE, STOP, TARGET
 
@@ -75,7 +75,12 @@ def test_a_pass_names_liveness_if_the_faults_were_too_many(judged):
 @pytest.mark.slow
 @pytest.mark.parametrize("option", CONDITIONAL_OPTIONS)
 def test_an_option_of_serve_that_was_tried_is_not_called_untested(judged, option):
-    conclusion = judged(f"{target()}{STOP}{RESTART}{SERVE}{option} = true\n")
+    before = STOP + RESTART
+    if option == "adds_a_vnode":
+        # It needs a spare vnode, and work for the coordinator: here a full segment.
+        before = f"tokens = {{v1 = 0, v2 = 9}}\ngrace = 0\nsegment_max_bytes = 1\n{before}"
+
+    conclusion = judged(f"{target()}{before}{SERVE}{option} = true\n")
 
     assert (conclusion["verdict"], untested(conclusion)) == ("PASS", [])
 

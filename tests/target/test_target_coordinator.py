@@ -59,7 +59,7 @@ def test_a_new_vnode_is_asked_at_once_and_a_known_one_is_not():
     """[TGT-46] Waiting for a tick left a head on a dead primary for a round too long."""
     node, ring = informed(None), frozenset({"v1", "v2"})
 
-    assert node.gets(Moved(None, ring)) == [Send("v2", ListTopics(ring))]
+    assert node.gets(Moved(None, ring)) == [Send("v2", ListTopics(ring, is_between_ticks=True))]
     assert node.gets(Moved(None, ring)) == []
 
 

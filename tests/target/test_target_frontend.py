@@ -499,3 +499,16 @@ def test_a_retirement_carries_the_suspects():
     suspects = frozenset({"b2"})
 
     assert node.on(Tick(NOW, suspects)) == [Send("v1", Forward(P, RetireBroker("b1"), suspects))]
+
+
+def test_a_produce_yields_for_one_round_trip_and_only_before_a_new_segment():
+    """[TGT-67]"""
+    node, crowded = working_on(BATCH), View(P, topic(HEAD), must_yield=True)
+
+    assert node.gets(View(P, topic(), must_yield=True)) == opening()
+    assert node.gets(crowded) == [Send("v1", Fetch(P, "t", S0))]
+    assert node.state.views["t"] == topic()
+    assert node.gets(View(P, topic(HEAD))) == appending(HEAD)
+    assert node.gets(crowded) == appending(HEAD)
+    node.gets(Absent(P, S0))
+    assert {type(message) for _, message in node.gets(crowded)} == {Fence}

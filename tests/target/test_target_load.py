@@ -7,10 +7,15 @@ import pytest
 
 from malachi_model.checker.commands.core.protocols import TARGET_RUNS, Level
 from malachi_model.checker.model.cases.target_cases import why_impossible
+from malachi_model.checker.model.defects.target.catalogue import target_defect_named
 from malachi_model.checker.model.network.invariants import judge
-from malachi_model.checker.model.network.invariants.terms import CURRENT
+from malachi_model.checker.model.network.invariants.terms import CURRENT, REVISION_3
 from malachi_model.checker.model.network.playing.player import Player
-from malachi_model.checker.model.network.playing.service import LATER_OPTIONS, Serve
+from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.service_options import (
+    LATER_OPTIONS,
+    with_varied_order,
+)
 from malachi_model.checker.model.network.playing.stage import small_layout
 from malachi_model.checker.model.network.random.random_runs import play_script, play_seed
 from malachi_model.checker.model.network.simulator.actions import Stop
@@ -105,6 +110,28 @@ def test_a_case_of_revision_2_cannot_use_a_later_option(option):
 
     assert f"{option} is not in revision 2" in why_impossible(old, plan)
     assert why_impossible(Player(small_layout()), plan) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("defect", ["T138", "T139", "T140", "T141"])
+def test_a_fault_of_revision_3_is_a_violation_only_under_todays_terms(defect, monkeypatch):
+    defect = target_defect_named(defect)
+    race = replace(defect.shown_in, layout=replace(defect.shown_in.layout, revision=3))
+
+    assert not race.play_for_harm(roles_in(3)).broken
+    monkeypatch.setattr(judge, "terms_of", lambda _: CURRENT)
+    assert race.play_for_harm(roles_in(3)).broken == {defect.caught_by}
+
+
+def test_a_crowd_gets_unequal_links_from_revision_4_on():
+    crowd = Serve(0, ("t",), serves_a_crowd=True)
+    old = Player(replace(small_layout(), revision=3), roles_in(3))
+
+    assert with_varied_order(crowd, REVISION_3) == crowd
+    assert with_varied_order(Serve(0, ("t",)), REVISION_3).varies_order
+    assert "varies_order is not in revision 3" in why_impossible(
+        old, with_varied_order(crowd, CURRENT)
+    )
 
 
 def test_only_an_idle_cluster_shows_a_coordinator_that_leaves_its_failover_to_the_frontends():

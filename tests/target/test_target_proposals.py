@@ -13,6 +13,7 @@ from malachi_model.reference.target.messages import (
     Operate,
     Present,
     Probe,
+    RecordSeal,
     RetireBroker,
     Send,
     View,
@@ -122,3 +123,31 @@ def test_a_proposal_with_a_retired_broker_is_dropped_without_a_tick():
     node, disks = proposing()
 
     assert AGAIN in node.gets(Forward(Q, RetireBroker(disks[0].broker)))
+
+
+@pytest.mark.parametrize(
+    ("ticks", "yields"),
+    [((1, 0), [False, False]), ((2, 1), [False, True]), ((2, 2), [False, False])],
+)
+def test_only_a_younger_request_yields_and_only_to_an_overdue_one(ticks, yields):
+    """[TGT-67]"""
+    node = listing(topic())
+    for request, waited in zip((P, Q), ticks, strict=True):
+        node.gets(OpenSegment(request, "t", None, frozenset(), waited))
+    node.gets(Present(B1, 0))
+
+    assert [view.must_yield for _, view in node.gets(Present(B2, 0))] == yields
+
+
+def test_a_latecomer_yields_until_the_next_tick():
+    """[TGT-67]"""
+    node, late = listing(topic()), OpenSegment(Q, "t", None, frozenset())
+    node.gets(OpenSegment(P, "t", None, frozenset(), ticks=2))
+    for disk in (B1, B2):
+        node.gets(Present(disk, 0))
+
+    assert answer(node, late).must_yield
+    assert not answer(node, Fetch(Q, "t", S0)).must_yield
+    assert answer(node, RecordSeal(Q, S0, 1, 1)).must_yield
+    node.on(Tick(NOW))
+    assert not answer(node, RecordSeal(Q, S0, 1, 1)).must_yield

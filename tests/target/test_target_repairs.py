@@ -1,12 +1,14 @@
-"""The faults that a review found in revision 2. Each story ends well, and badly without its fix."""
+"""The faults of revisions 2 and 3. Each story ends well, and badly without its fix."""
 
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
-from malachi_model import Cluster, RequestError
+from malachi_model import Cluster, RequestError, Roles
 from malachi_model.reference.coordinating import RetentionPolicy
-from malachi_model.reference.target.messages import Produce, Tail
+from malachi_model.reference.target import coordinator
+from malachi_model.reference.target.messages import Produce, Replicate, Tail
 from malachi_model.reference.target.values import Policy
 from malachi_model.spec.vocabulary import Record
 from testbed.defects.target_edits import edited
@@ -99,18 +101,17 @@ def a_lost_transfer_is_repeated_in_a_busy_cluster():
     return False
 
 
-def nobody_in_a_crowd_times_out():
+def nobody_in_a_crowd_times_out(frontends=("f1",) * 3 + ("f2",) * 3, slower=None):
     """Each batch fills a segment, and each message takes a twentieth of a tick."""
     cluster = Cluster(frontends=2, segment_max_bytes=10)
     cluster.create_topic("t")
     batch = Produce("t", (Record(b"k", bytes(30)),))
-    frontends = ["f1", "f1", "f1", "f2", "f2", "f2"]
     pending = [cluster.submit(batch, frontend=each) for each in frontends]
     for _ in range(20):
         for node in ("c1", "v1", *cluster.frontends, *cluster.brokers):
             cluster.tick(node)
         for _ in range(20):
-            for message in cluster.in_flight:
+            for message in sorted(cluster.in_flight, key=lambda it: it.sender == slower):
                 cluster.deliver(message)
             for place, request in enumerate(pending):
                 if request.is_done:
@@ -200,6 +201,75 @@ def comes_to_rest_although_one_node_suspects_a_rack(node):
     return len(cluster.segments("t")) <= 3
 
 
+def a_retirement_under_an_unmet_policy_leaves_the_cluster_healthy():
+    policies = {"three": Policy("rack", 3)}
+    cluster = Cluster(brokers=5, racks="aaaba", policy=Policy("rack"), policies=policies)
+    cluster.create_topic("t")
+    cluster.produce("t", b"a")
+    cluster.bind_policy("t", "three")
+    cluster.retire_broker("b1")  # its rack has others
+    with suppress(RequestError):
+        cluster.retire_broker("b4")
+    for _ in range(28):
+        play_round(cluster)
+    return bool(cluster.health())
+
+
+def healing_is_in_time_although_a_vnode_joins():
+    grace, topics = 30, ("t", "u", "orders", "logs")
+    cluster = Cluster(brokers=4, frontends=1, grace=grace)
+    for topic in topics:
+        cluster.create_topic(topic)
+        for _ in range(2):
+            cluster.produce(topic, b"a")
+            cluster.roll(topic)
+    cluster.stop("b1")
+    for count in range(grace + 20):
+        play_round(cluster)
+        if count == grace - 3:
+            cluster.add_vnode("v2")
+    segments = [segment for topic in topics for segment in cluster.segments(topic)]
+    return all(disk.broker != "b1" for segment in segments for disk in segment.replicas)
+
+
+def an_untried_copy_gets_past_a_busy_topic():
+    """b3 gets its records last, so the new segments of the busy topic are short there."""
+
+    def with_a_small_window(node, event):
+        settings = replace(node.settings, healing_window=1)
+        return coordinator.step(replace(node, settings=settings), event)
+
+    roles = Roles(coordinator=with_a_small_window)
+    cluster = Cluster(frontends=1, segment_max_bytes=50, roles=roles)
+    cluster.create_topic("old")
+    cluster.create_topic("busy")
+    cluster.produce("old", b"a")
+    cluster.roll("old")
+    cluster.settle()
+
+    def deliver(until=None):
+        while (until is None or not until.is_done) and (flying := cluster.in_flight):
+            fast = (it for it in flying if (it.to, type(it.message)) != ("b3", Replicate))
+            cluster.deliver(next(fast, flying[0]))
+
+    def busy_round():
+        for node in ("c1", "v1", "f1", *cluster.brokers):
+            cluster.tick(node)
+        deliver()
+        for _ in range(14):
+            deliver(until=cluster.submit(Produce("busy", (Record(b"k", bytes(30)),))))
+        deliver()
+
+    busy_round()
+    cluster.damage("b3", "old")
+    guaranteed_rounds = 28
+    for _ in range(guaranteed_rounds):
+        busy_round()
+        if len(cluster.holders(cluster.segments("old")[0])) == 3:
+            return True
+    return False
+
+
 IGNORES_THE_LIMITS = ("vnode", "limits != vnode.settings.retention_of(topic)", "False")
 FIXES = {
     "expiry": (records_survive_a_paused_coordinator, IGNORES_THE_LIMITS),
@@ -240,13 +310,29 @@ FIXES = {
         lambda: comes_to_rest_although_one_node_suspects_a_rack("c1"),
         ("brokers", "if count >= enough)", "if False)"),
     ),
+    "slower-frontend": (
+        lambda: nobody_in_a_crowd_times_out(("f1", "f1", "f2"), slower="f2"),
+        ("vnode", "longest >= OVERDUE_TICKS", "False"),
+    ),
+    "unmet-policy": (
+        a_retirement_under_an_unmet_policy_leaves_the_cluster_healthy,
+        ("brokers", "min(policy.min_domains, possible)", "policy.min_domains <= possible"),
+    ),
+    "new-vnode": (
+        healing_is_in_time_although_a_vnode_joins,
+        ("vnode", "absences=handover.absences,", ""),
+    ),
+    "untried-copy": (
+        an_untried_copy_gets_past_a_busy_topic,
+        ("pacing", "queued.setdefault(", "queued.get("),
+    ),
 }
 
 
 @pytest.mark.slow_except("expiry", "spare")
 @pytest.mark.parametrize("name", FIXES)
 def test_each_story_ends_well_only_with_its_fix(name):
-    """[TGT-23, TGT-27, TGT-55, TGT-58, TGT-65]"""
+    """[TGT-23, TGT-27, TGT-34, TGT-55, TGT-58, TGT-60, TGT-65, TGT-67]"""
     ends_well, without_the_fix = FIXES[name]
 
     assert ends_well()

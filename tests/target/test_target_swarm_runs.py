@@ -171,16 +171,11 @@ def test_with_one_replica_only_the_disks_without_a_copy_are_lost(monkeypatch):
     assert lost == {"b1", "b2", "b3"} - {segment.primary.broker}
 
 
-STARVATION = pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="TGT-55 orders no turns between frontends"
-)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("varies_order", [False, pytest.param(True, marks=STARVATION)])
-def test_producers_at_two_frontends_take_turns(varies_order):
-    """Once this holds in any order, let swarm runs vary the order for a crowd too."""
+@pytest.mark.parametrize(("varies_order", "patience"), [(False, 2), (True, 2), (True, 8)])
+def test_producers_at_two_frontends_take_turns(varies_order, patience):
+    """[TGT-67]"""
     options = {"busy_rounds": 0, "demands_causes": False, "serves_a_crowd": True}
     plan = Serve(2, ("t",), varies_order=varies_order, **options)
 
-    assert not play_script(cluster(segment_max_bytes=100), [plan]).broken
+    assert not play_script(cluster(segment_max_bytes=100, patience=patience), [plan]).broken

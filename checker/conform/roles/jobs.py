@@ -474,5 +474,7 @@ def _clauses(cause: object, operation: m.Operation) -> str:
         m.Describe: "TGT-21",
     }
     if isinstance(cause, m.View):
+        if cause.must_yield and isinstance(operation, m.Produce):
+            return f"{with_a_view[m.Produce]}, TGT-67"
         return with_a_view.get(type(operation), "TGT-43")
     return by_event.get(type(cause), "TGT-37")

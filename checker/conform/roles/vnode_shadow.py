@@ -163,6 +163,8 @@ class VnodeShadow(Shadow[Vnode]):
                 return "TGT-20"
             case m.Forward(_, m.AddBroker() | m.RetireBroker()):
                 return "TGT-58, TGT-59"
+            case cause if any(isinstance(it, m.View) and it.must_yield for _, it in due):
+                return f"{self.clauses_at[type(cause)]}, TGT-67"
             case cause:
                 return self.clauses_at[type(cause)]
 

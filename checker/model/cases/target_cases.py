@@ -27,12 +27,12 @@ from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.role_errors import playing
 from malachi_model.checker.model.network.playing.service import (
     CLIENTS,
-    LATER_OPTIONS,
     READER,
     WRITER,
     Serve,
     Service,
 )
+from malachi_model.checker.model.network.playing.service_options import demand_beyond
 from malachi_model.checker.model.network.playing.workload import KINDS
 from malachi_model.checker.model.network.random.random_runs import Run
 from malachi_model.checker.model.network.simulator import actions
@@ -247,9 +247,8 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
 
 
 def _why_not_served(player: Player, plan: Serve) -> str | None:
-    for option in LATER_OPTIONS:
-        if getattr(plan, option) and not player.truth.terms.is_live_when_idle_or_busy:
-            return too_new(option, player.network.layout.revision)
+    if demand := demand_beyond(player.truth.terms, plan):
+        return too_new(demand, player.network.layout.revision)
     if not plan.names:
         return "names must have a topic"
     if not 0 <= plan.busy_rounds <= MOST_BUSY_ROUNDS:

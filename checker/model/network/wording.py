@@ -372,8 +372,9 @@ def _content(message: m.Message) -> str | None:  # noqa: C901, PLR0911, PLR0912 
             return ", over ".join([segment_name(segment_id), *exceeded])
         case m.Handover(_, _, entries):
             return f"of {_names(entries) or 'no topics'}"
-        case m.View(request, topic):
-            return f"of {topic.name}{_for(request)}, {topic_text(topic)}"
+        case m.View(request, topic, must_yield=must_yield):
+            turn = " (older produces go first)" if must_yield else ""
+            return f"of {topic.name}{_for(request)}{turn}, {topic_text(topic)}"
         case m.Moved(request, ring):
             return f"to the ring {_names(ring)}{_for(request)}"
         case m.ListTopics(_, suspects, new_disks):

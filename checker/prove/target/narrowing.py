@@ -266,7 +266,7 @@ class Varies(Flag):
     PROPOSALS = auto()
     """Otherwise a vnode has none. At a Present it has one, for one request, that lacks only b1."""
     ORDER = auto()
-    """Otherwise no request that waits for a proposal is older than another."""
+    """Otherwise no request that waits for a proposal is older than another, and none has been."""
     DISPUTES = auto()
     SILENCE = auto()
     """Otherwise a vnode avoids no broker."""
@@ -288,7 +288,7 @@ FIXED: Mapping[Varies, Mapping[type, Mapping[str, object]]] = {
     Varies.SURVEYS: {Job: {"survey": None}},
     Varies.SILENCE: {Vnode: {"avoided": frozenset()}},
     Varies.ABSENCES: {Vnode: {"absences": Map()}, Coordinator: {"spared": Map()}},
-    Varies.ORDER: {Proposal: {"waited": Map()}},
+    Varies.ORDER: {Proposal: {"waited": Map()}, Vnode: {"crowded": frozenset()}},
     Varies.DISPUTES: {Proposal: {"disputed": frozenset()}},
     Varies.NEW_DISKS: {messages.ListTopics: {"new_disks": frozenset()}},
     Varies.TRANSFERS: {Coordinator: {"transfers": Map()}},
@@ -425,7 +425,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         Case("racks", Varies.RACKS | Varies.RANKINGS, 0),
         Case("disputes", Varies.SUSPECTS | Varies.DISPUTES, 0, 1),
     ),
-    "a vnode gets RecordSeal": _OF_A_VNODE,
+    "a vnode gets RecordSeal": (*_OF_A_VNODE, Case("a crowded topic", Varies.ORDER, 1, 1)),
     "a vnode gets Operate": (
         Case("earlier results", _ONE_RING & ~Varies.MERGES & ~Varies.POLICIES, 0),
         Case("one range", _ONE_RANGE & ~Varies.DECISIONS),

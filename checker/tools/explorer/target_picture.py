@@ -221,7 +221,8 @@ def _of_coordinator(coordinator: Coordinator) -> Facts:
     for segment_id in sorted(coordinator.closings):
         yield f"closes {segment_name(segment_id)}", _fences(coordinator.closings[segment_id])
     for broker in sorted(coordinator.transfers):
-        yield f"fills {broker}", " ".join(map(segment_name, sorted(coordinator.transfers[broker])))
+        tried = [key for key, transfer in coordinator.transfers[broker].items() if transfer.tries]
+        yield f"fills {broker}", " ".join(map(segment_name, sorted(tried)))
     if coordinator.joined:
         yield "ring", " ".join(sorted(coordinator.joined))
     for name in sorted(coordinator.views):

@@ -24,7 +24,8 @@ from malachi_model.checker.model.network.codecs import Step
 from malachi_model.checker.model.network.invariants.truth import request_name
 from malachi_model.checker.model.network.playing.player import Player
 from malachi_model.checker.model.network.playing.role_errors import playing
-from malachi_model.checker.model.network.playing.service import LATER_OPTIONS, Serve, Service
+from malachi_model.checker.model.network.playing.service import Serve, Service
+from malachi_model.checker.model.network.playing.service_options import LATER_OPTIONS
 from malachi_model.checker.model.network.playing.stage import TOPIC, small_layout
 from malachi_model.checker.model.network.random.random_runs import Run
 from malachi_model.checker.model.network.scopes.scope_runs import run_of
@@ -333,7 +334,7 @@ def token_of(step: Step) -> str:
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
     text = text.replace(", after=None, is_retry=False", "")
-    for option in (*LATER_OPTIONS, "varies_order"):
+    for option in (*LATER_OPTIONS, "varies_order", "adds_a_vnode"):
         text = text.replace(f", {option}=False", "")
     return f"{type(step).__name__.lower()}~{checksum(text)}"
 

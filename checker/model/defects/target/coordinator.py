@@ -304,3 +304,20 @@ def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
         for broker, transfers in node.transfers.items()
     )
     return coordinator.step(replace(node, transfers=forgetful), event)
+
+
+@seeded(140, Tick, load_runs.healing_beside_a_busy_topic, service.healing_finishes)
+def untried_copy_stays_behind(node: Coordinator, event: Tick) -> Stepped:
+    """[TGT-65] The ticks for which a copy has waited count only after its first try."""
+    tried = Map(
+        (broker, Map((segment_id, it) for segment_id, it in transfers.items() if it.tries > 0))
+        for broker, transfers in node.transfers.items()
+    )
+    return coordinator.step(replace(node, transfers=tried), event)
+
+
+@seeded(143, m.Moved, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+def new_vnode_hears_of_no_suspects(node: Coordinator, event: Delivery[m.Moved]) -> Stepped:
+    """[TGT-46] A coordinator's first question to a new vnode passes for a tick without suspects."""
+    stepped = coordinator.step(node, event)
+    return with_messages(stepped, m.ListTopics, lambda question: m.ListTopics(question.ring))

@@ -510,3 +510,9 @@ def producers_hide_their_age(node: Frontend, event: Delivery[m.ToFrontend] | Tic
 def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
     """[TGT-38] A produce that has waited long asks for the next segment only after the seal."""
     return without(frontend.step(node, event), lambda message: isinstance(message, m.OpenSegment))
+
+
+@seeded(138, m.View, load_runs.crowd_with_a_latecomer, service.every_valid_request_succeeds)
+def produce_never_yields(node: Frontend, event: Delivery[m.View]) -> Stepped:
+    """[TGT-67] A produce sends its batch at once, although an older one has to go first."""
+    return frontend.step(node, replace(event, message=replace(event.message, must_yield=False)))

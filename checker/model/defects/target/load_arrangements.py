@@ -5,14 +5,17 @@ from dataclasses import replace
 
 from malachi_model.checker.model.defects.target.arrangements import BIND
 from malachi_model.checker.model.defects.target.seeding import LIGHT_LOAD, Arrangement, arranged
-from malachi_model.checker.model.network.playing.stage import Stage, kind, small_layout
+from malachi_model.checker.model.network.playing.stage import TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.network.simulator.actions import Elapse, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target.messages import RetireBroker
 from malachi_model.reference.target.values import Policy
+from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker
+from malachi_model.spec.vocabulary import Broker, TopicName
 
 HOUR_MS = 3_600_000
+QUIET_TOPIC = TopicName("u")
 THREE_RACKS = Policy("rack", 3)
 
 
@@ -54,6 +57,26 @@ def healing_through_a_small_window(stage: Stage) -> None:
     stage.do(Stop("c2"))
 
 
+@arranged(
+    replace(LIGHT_LOAD, names=(TOPIC, QUIET_TOPIC), heals_under_load=True),
+    healing_window=1,
+    healing_patience=1,
+)
+def healing_beside_a_busy_topic(stage: Stage) -> None:
+    """A copy of the topic u is damaged, while new segments of t fill the window at each tick."""
+    stage.do(Stop("c2"))
+    stage.ask(CreateTopic(QUIET_TOPIC, 1))
+
+
+@arranged(replace(LIGHT_LOAD, adds_a_vnode=True), brokers=4, grace=30)
+def vnode_joins_during_a_grace_period(stage: Stage) -> None:
+    """A broker dies, and its topic moves to a new vnode just before the grace period ends."""
+    stage.do(Stop("c2"))
+    stage.produce("a")
+    stage.roll()
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+
 @arranged(replace(LIGHT_LOAD, serves_a_crowd=True), segment_max_bytes=100)
 def crowd(stage: Stage) -> None:
     """Several producers compete for one range, and each batch fills a segment."""
@@ -73,8 +96,26 @@ scattered_crowd = Arrangement(
     ),
     scattered_producers,
     # This seed gives the producers a rhythm in which one of them is always a message late.
-    replace(crowd.plan, seed=80),
+    replace(crowd.plan, seed=3, varies_order=True),
 )
+
+
+def _on_unequal_links(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a crowd. The seed decides which links are faster, and when each producer begins."""
+    plan = replace(crowd.plan, seed=seed, varies_order=True)
+    return arranged(plan, replicas=1, segment_max_bytes=100)
+
+
+@_on_unequal_links(seed=27)
+def crowd_with_a_latecomer(stage: Stage) -> None:
+    """A producer at the faster frontend asks for each segment just after it has opened."""
+    stage.do(Stop("c2"))
+
+
+@_on_unequal_links(seed=99)
+def crowd_on_unequal_links(stage: Stage) -> None:
+    """Producers compete for one range, and one frontend's messages always arrive first."""
+    stage.do(Stop("c2"))
 
 
 @arranged(replace(LIGHT_LOAD, retires_brokers=True), brokers=5)
@@ -90,6 +131,17 @@ def retirement_beside_the_dead(stage: Stage) -> None:
 def retirement_of_a_rack(stage: Stage) -> None:
     """An operator tries to retire the only broker of a rack that a policy needs."""
     stage.produce("a")
+
+
+@arranged(
+    brokers=4, racks="aaab", default_policy=Policy("rack"), policies=Map({BIND.policy: THREE_RACKS})
+)
+def retirement_under_an_unmet_policy(stage: Stage) -> None:
+    """A topic demands three racks, and an operator tries to retire one of the two that exist."""
+    stage.produce("a")
+    stage.roll()
+    stage.ask(BIND)
+    stage.ask(RetireBroker(Broker("b4")))
 
 
 @arranged(brokers=4, racks="abca", default_policy=THREE_RACKS)

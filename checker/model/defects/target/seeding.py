@@ -12,6 +12,7 @@ from typing import Any, Literal, TypeVar
 from malachi_model.checker.model.network.invariants.statements import statement_in
 from malachi_model.checker.model.network.playing.role_errors import playing
 from malachi_model.checker.model.network.playing.service import Serve
+from malachi_model.checker.model.network.playing.service_options import demand_beyond
 from malachi_model.checker.model.network.playing.stage import TOPIC, Stage, StageError, small_layout
 from malachi_model.checker.model.network.random.random_runs import Run, play_script
 from malachi_model.checker.model.network.simulator.actions import Action
@@ -58,8 +59,8 @@ class Arrangement:
         # The arrangement may expect anything of the roles. Their own errors recur in the script.
         with playing(stage.player, "an arranged run"), suppress(Exception):
             self.arrange(stage)
-        # A stored patch may be one of a revision that has not promised liveness under load.
-        plan = self.plan if stage.truth.terms.is_live_when_idle_or_busy else LIGHT_LOAD
+        # A stored patch may be one of a revision that guarantees less than the plan demands.
+        plan = LIGHT_LOAD if demand_beyond(stage.truth.terms, self.plan) else self.plan
         return [
             replace(line, demands_causes=False) if isinstance(line, Serve) else line
             for line in (*stage.script, plan)

@@ -488,3 +488,51 @@ def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> S
 def move_ignores_a_new_policy(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped:
     """[TGT-26] A vnode applies a move that takes away a rack which the topic now demands."""
     return misconfigured(vnode.step, node, event, {"policies": Map()})
+
+
+def _without_yielding(stepped: Stepped) -> Stepped:
+    return with_messages(stepped, m.View, lambda view: replace(view, must_yield=False))
+
+
+@seeded(136, m.Present, load_runs.crowd_on_unequal_links, service.every_valid_request_succeeds)
+def waiting_producers_race(node: Vnode, event: Delivery[m.Present]) -> Stepped:
+    """[TGT-67] A vnode lets all waiting producers use a new segment at once, old or young."""
+    return _without_yielding(vnode.step(node, event))
+
+
+@seeded(
+    137,
+    m.OpenSegment | m.RecordSeal,
+    load_runs.crowd_with_a_latecomer,
+    service.every_valid_request_succeeds,
+)
+def latecomer_overtakes(node: Vnode, event: Delivery[m.OpenSegment | m.RecordSeal]) -> Stepped:
+    """[TGT-67] A producer that asks just after a segment has opened need not yield."""
+    return _without_yielding(vnode.step(node, event))
+
+
+@seeded(
+    139, m.Forward, load_runs.retirement_under_an_unmet_policy, service.a_retired_broker_is_drained
+)
+def retirement_skips_an_unmet_policy(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
+    """[TGT-58] A vnode lets a whole rack retire, because a policy lacks racks anyway."""
+    settings = node.membership.applied_to(node.settings)
+    in_service = node.membership.in_service(node.settings)
+    met = Map(
+        (name, policy)
+        for name, policy in settings.policies.items()
+        if placement.most_domains(settings, policy, in_service) >= (policy.min_domains or 0)
+    )
+    return misconfigured(vnode.step, node, event, {"policies": met})
+
+
+@seeded(141, m.Handover, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+def handover_restarts_the_grace_period(node: Vnode, event: Delivery[m.Handover]) -> Stepped:
+    """[TGT-34] A new vnode does not take over for how long each broker has been suspected."""
+    return vnode.step(node, replace(event, message=replace(event.message, absences=Map())))
+
+
+@seeded(142, m.ListTopics, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+def any_question_ends_an_absence(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
+    """[TGT-60] A vnode takes a `ListTopics` between two ticks as news that all brokers are back."""
+    return vnode.step(node, replace(event, message=replace(event.message, is_between_ticks=False)))

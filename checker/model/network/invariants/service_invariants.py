@@ -178,8 +178,11 @@ def _better_places(
         for old in sorted(listed):
             after = truth.domains(listed - {old} | {spare}, policy)
             # A hard policy may leave a copy on a dead broker rather than give up a domain.
-            is_allowed = after >= min(before, policy.min_domains or 0)
-            if after > before or (old not in serving and is_allowed):
+            needed = min(before, policy.min_domains or 0)
+            if old in truth.retired and truth.terms.drains_under_any_policy:
+                # A domain that the cluster has let retire is no excuse: it never comes back.
+                needed = min(needed, truth.domains(truth.in_service(), policy))
+            if after > before or (old not in serving and after >= needed):
                 yield old, spare
 
 

@@ -31,12 +31,27 @@ class Terms:
     tries: int = 1
     """How often a client may have to send a request that waits and then ends as unavailable."""
     is_live_when_idle_or_busy: bool = True
-    """Otherwise liveness is checked only under a light load: see `service.LATER_OPTIONS`."""
+    """Otherwise liveness is checked only under a light load: see `service_options`."""
     counts_domains_of_dead_brokers: bool = True
     """Otherwise a hard policy may refuse a produce whenever the live brokers span too few."""
+    is_fair_between_frontends: bool = True
+    """Otherwise competing producers are tested only on equally fast links, and without pauses."""
+    heals_beside_a_busy_topic: bool = True
+    """Otherwise a copy has to be healed in time only under a load on its own range."""
+    heals_while_a_vnode_joins: bool = True
+    """Otherwise a new vnode may begin the grace period again."""
+    drains_under_any_policy: bool = True
+    """Otherwise a hard policy may keep replicas on the retired last broker of a domain."""
 
 
-REVISION_2 = Terms(
+REVISION_3 = Terms(
+    is_fair_between_frontends=False,
+    heals_beside_a_busy_topic=False,
+    heals_while_a_vnode_joins=False,
+    drains_under_any_policy=False,
+)
+REVISION_2 = replace(
+    REVISION_3,
     tries=3,
     is_live_when_idle_or_busy=False,
     counts_domains_of_dead_brokers=False,
@@ -70,4 +85,4 @@ CURRENT = Terms()
 
 def terms_of(revision: int) -> Terms:
     """Return what a revision of the protocol promises."""
-    return {1: REVISION_1, 2: REVISION_2}.get(revision, CURRENT)
+    return {1: REVISION_1, 2: REVISION_2, 3: REVISION_3}.get(revision, CURRENT)

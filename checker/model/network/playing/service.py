@@ -61,11 +61,13 @@ from malachi_model.checker.model.network.playing.rounds import (
     Rounds,
 )
 from malachi_model.checker.model.network.playing.service_conditions import Conditions
+from malachi_model.checker.model.network.playing.service_options import CONDITIONAL_OPTIONS
 from malachi_model.checker.model.network.playing.workload import Workload
 from malachi_model.checker.model.network.simulator.actions import DamageCopy, SetClock
 from malachi_model.checker.model.network.simulator.actions import Serve as Serve  # noqa: PLC0414 - callers take the plan from here
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
+    AddVnode,
     CheckHealth,
     Consume,
     Health,
@@ -86,6 +88,7 @@ from malachi_model.spec.vocabulary import (
     PolicyName,
     RangeId,
     SegmentId,
+    TopicName,
 )
 
 _CACHE_IGNORES = ("Random",)  # its draws follow from the seed
@@ -100,6 +103,8 @@ LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
 """With lower settings, a frontend may give a request up before it has tried each way."""
 BACKLOG_ROUNDS = 20
 """Healing, retention and the sweep have to be done after the grace period and so many rounds."""
+JOIN_BEFORE_GRACE_ENDS = 6
+"""A vnode joins so many rounds early, because the grace period began before the deadline did."""
 ROUNDS_PER_CHUNK = 5
 """Healing gets so many more rounds for each round in which an incomplete copy has grown.
 
@@ -115,6 +120,8 @@ CROWDS = (3, 4, 5)
 """How many producers compete. If they take turns, five need about half of `LEAST_TIMEOUT`."""
 TURNS = 2
 """How often each of them has to be served. Only its first batch has a fair start."""
+SHARE_OF_PAUSING_CROWDS = 1 / 3
+"""How often they let a hop pass after each reply, which gives a crowd another rhythm."""
 QUIET_ROUNDS = 5
 """A cluster is at rest after so many rounds without a change. A move takes up to four."""
 LEAST_GRACE = 1
@@ -127,23 +134,6 @@ CLIENTS = ("p1", "p2", "p3")
 WRITER, READER, OPERATOR = "writer", "reader", "inspector"
 KEEP_EVERYTHING = PolicyName("undefined")
 """A topic whose policy is not defined has no retention."""
-LATER_OPTIONS = (
-    "begins_idle",
-    "heals_under_load",
-    "serves_a_crowd",
-    "suspects_a_live_broker",
-    "retires_brokers",
-)
-"""The options of `Serve` that revision 3 has added. Earlier revisions do not meet their demands."""
-CONDITIONAL_OPTIONS = (
-    "cuts_off_a_primary",
-    "limits_links",
-    "heals_under_load",
-    "serves_a_crowd",
-    "suspects_a_live_broker",
-    "retires_brokers",
-)
-"""The options of `Serve` whose checks are left out if the cluster or its settings forbid them."""
 
 Subject = TypeVar("Subject", bound=Answered | Backlog | Starved | QuietPeriod)
 
@@ -387,10 +377,18 @@ class Service:
             other_work = [it for it in other_work if any(breaches_of([it], truth, backlog))]
             if played == deadline:
                 self._demand(other_work, backlog)
+            if self.plan.adds_a_vnode and played == max(0, grace - JOIN_BEFORE_GRACE_ENDS):
+                self._add_a_vnode()
             play_round()
             if progress.has_advanced():
                 deadline_of_healing += ROUNDS_PER_CHUNK
         self._demand(BACKLOG_INVARIANTS, backlog)
+
+    def _add_a_vnode(self) -> None:
+        """Let a vnode join, if the settings name one that has not joined yet."""
+        if spare := sorted(set(self.truth.settings.tokens).difference(self.truth.joined)):
+            self._tried.add("adds_a_vnode")
+            self._ask(self.dice.choice(self.frontends), AddVnode(spare[0]), OPERATOR)
 
     def _segments(self) -> dict[SegmentId, Segment]:
         """Return all segments that there have been, in their latest form."""
@@ -430,17 +428,21 @@ class Service:
         if plan.suspects_a_live_broker:
             self._come_to_rest()
 
-    def _batch(self, client: str = WRITER, length: int = 0) -> Produce:
+    def _batch(
+        self, client: str = WRITER, length: int = 0, name: TopicName | None = None
+    ) -> Produce:
         """Return a client's next batch. All these have one key, so that they meet in one range."""
         request = self.player.next_request(client)
-        return self.workload.one_record(request, self.plan.names[0], key=None, length=length)
+        return self.workload.one_record(
+            request, name or self.plan.names[0], key=None, length=length
+        )
 
-    def _write(self, frontend: Address) -> Segment | None:
-        """Produce a record, and return its range's last segment.
+    def _write(self, frontend: Address, name: TopicName | None = None) -> Segment | None:
+        """Produce a record, by default to the first topic, and return its range's last segment.
 
         Return None if the cluster has a reason to refuse it, such as a deleted topic.
         """
-        placed = self._ask(frontend, self._batch())
+        placed = self._ask(frontend, self._batch(name=name))
         segments = self.truth.log(placed.range_id).segments if isinstance(placed, Placement) else ()
         return segments[-1] if segments else None
 
@@ -455,17 +457,19 @@ class Service:
         The slow broker misses the end of most new segments, so healing always has newer work for
         it. That work must not keep the coordinators from asking for the damaged copy again.
         """
-        dice, frontend, name = self.dice, self.dice.choice(self.frontends), self.plan.names[0]
-        if self.truth.policy_of(self.truth.topic(name)).retention != RetentionPolicy():
-            # Otherwise the damaged segment would expire, and need no healing.
-            self._ask(frontend, BindTopicPolicy(name, KEEP_EVERYTHING), OPERATOR)
-        segment = self._write(frontend)
-        if segment is None or not (brokers := self._expendable(segment)):
+        dice, frontend, names = self.dice, self.dice.choice(self.frontends), self.plan.names
+        if (busy := self._write_to_keep(frontend, names[0])) is None:
+            return
+        segment = busy
+        if len(names) > 1 and self.truth.terms.heals_beside_a_busy_topic:
+            # In the busy range itself, the damaged segment would sort before all new ones.
+            segment = self._write_to_keep(frontend, names[-1]) or busy
+        if not (brokers := self._expendable(segment)):
             return
         slow = dice.choice(brokers)
         self._ask(frontend, Roll(segment.id.range_id))
         load = dice.choice(LOADS)
-        busy_round = partial(self._busy_round, frontend, segment.id.range_id, slow, load)
+        busy_round = partial(self._busy_round, frontend, busy.id.range_id, slow, load)
         busy_round()  # so that the newer work is there from the start
         is_held = segment.id in self.truth.stores[slow].copies  # an earlier expiry may have hit it
         if not is_held or not self.conditions.would_be_met_without(slow):
@@ -480,6 +484,12 @@ class Service:
         # The deadline runs from the last fault, so no message may be lost from here on.
         self.rounds.planned_loss = None
         self._work_off_backlog(busy_round)
+
+    def _write_to_keep(self, frontend: Address, name: TopicName) -> Segment | None:
+        """Turn a topic's retention off, and write. A segment that expires needs no healing."""
+        if self.truth.policy_of(self.truth.topic(name)).retention != RetentionPolicy():
+            self._ask(frontend, BindTopicPolicy(name, KEEP_EVERYTHING), OPERATOR)
+        return self._write(frontend, name)
 
     def _busy_round(self, frontend: Address, range_id: RangeId, slow: Broker, load: int) -> None:
         """Play a round in which the slow broker misses the records of `load` new segments."""
@@ -515,6 +525,9 @@ class Service:
         # Each producer's frontend, and how many replies the producer has had.
         crowd = {f"{WRITER}{n + 1}": dice.choice(frontends) for n in range(dice.choice(CROWDS))}
         turns = dict.fromkeys(crowd, 0)
+        # With dice of its own, so that a seed has the same crowd under the terms of any revision.
+        pauses = Random(self.plan.seed).random() < SHARE_OF_PAUSING_CROWDS  # noqa: S311 - it has to repeat
+        pauses &= self.truth.terms.is_fair_between_frontends
 
         def send(client: str) -> RequestId:
             batch = self._batch(client, length=settings.segment_max_bytes)
@@ -540,8 +553,11 @@ class Service:
                     self._demand([every_valid_request_succeeds], self._answered(call))
                 turns[request.client] += 1
                 if min(turns.values()) < TURNS:
-                    waiting.append(send(request.client))
-            if not waiting and hop >= HOPS:  # After the first round, every producer has started.
+                    if pauses:
+                        starts[request.client] = hop + 2
+                    else:
+                        waiting.append(send(request.client))
+            if not waiting and hop >= max(HOPS, *starts.values()):
                 break
         self.rounds.deliver()
         for request in waiting:

@@ -158,3 +158,5 @@ class Serve:
     """Whether an operator finally retires all the live brokers that the cluster lets go."""
     varies_order: bool = False
     """Whether simultaneous messages arrive in the order of random, lasting speeds of the links."""
+    adds_a_vnode: bool = False
+    """Whether a vnode joins late in the grace period, which must not put healing off."""
