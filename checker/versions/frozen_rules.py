@@ -43,6 +43,10 @@ class _Unused(type):
             raise AttributeError(name)
         return _Unused(name, (), {})
 
+    def __call__(cls, *_args: object, **_named: object) -> "_Unused":
+        """Return the placeholder itself, for a constant such as the plan of a defect's run."""
+        return cls
+
 
 class FrozenRules(RuleCopy):
     """The modules in one archive. Raises DataFileError if it cannot be read."""
