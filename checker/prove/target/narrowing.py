@@ -487,6 +487,7 @@ UNTAKEN: Mapping[str, str] = {
     ),
     "target.store.ship: `isinstance(tail, Tail)` is false": "`send_tail` sends nothing else.",
     "target.messages.Health.is_healed": "It is for clients. No role calls it.",
+    "target.client.step": "No role calls it, and the proof covers any request of a client.",
     "target.values.Settings.__post_init__": "It only refuses settings. Its hash is checked.",
 }
 """The branches, or whole functions, that no path takes, each with the reason why none needs to."""
