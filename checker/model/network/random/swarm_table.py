@@ -42,7 +42,7 @@ REQUESTS = (
     Kind("roll"),
     Kind("reshape"),
     Kind("topic"),
-    Kind("bind"),
+    Kind("bind", needs=("max_age_ms", "max_bytes")),
     Kind("progress"),
     Kind("health"),
     Kind("keys", needs=("reshape",)),
@@ -73,8 +73,9 @@ FAULTS = (
 """`ReactiveFaults.inject` carries them out."""
 
 POLICY = (
-    Setting("max_age_ms", None, (0, 20, 50, 150), chance=0.1),
-    Setting("max_bytes", None, (0, 60, 150, 400), chance=0.15),
+    # No run reaches the last value of a limit, so the other limit then decides alone.
+    Setting("max_age_ms", None, (0, 20, 50, 150, 3_600_000), chance=0.1),
+    Setting("max_bytes", None, (0, 60, 150, 400, UNREACHED_BYTES), chance=0.15),
     Setting("spread", (None, None), (("rack", None), ("rack", 2), ("rack", 3)), chance=0.25),
 )
 SCALARS = (
@@ -145,16 +146,19 @@ def _draw_layout(dice: Dice, values: Mapping[str, Any]) -> Layout:
     vnodes = [VnodeId(name) for name in _names("v", values["vnodes"] + values["waiting_vnodes"])]
     racks = zip(disks[:members], cycle(values["racks"]))
     # Binding a policy has to make a difference, so one spreads copies and one expires records.
-    features = {"x": "spread", "y": dice.one_of(("max_age_ms", "max_bytes"))}
+    # The second is the default with one limit drawn anew, as an operator changes one at a time.
+    limit = dice.one_of(("max_age_ms", "max_bytes"))
+    tokens = dice.sample(range(1 << 32), len(vnodes))
+    policies = {
+        "x": draw_settings(dice, POLICY, ["spread"]),
+        "y": {**values, limit: draw_settings(dice, POLICY, [limit])[limit]},
+    }
     settings = Settings(
         first_disks=disks[:members],
         attributes=Map((disk.broker, Map(rack=rack)) for disk, rack in racks),
-        tokens=Map(zip(vnodes, dice.sample(range(1 << 32), len(vnodes)), strict=True)),
+        tokens=Map(zip(vnodes, tokens, strict=True)),
         first_ring=frozenset(vnodes[: values["vnodes"]]),
-        policies=Map(
-            (PolicyName(name), _policy(draw_settings(dice, POLICY, [feature])))
-            for name, feature in features.items()
-        ),
+        policies=Map((PolicyName(name), _policy(drawn)) for name, drawn in policies.items()),
         default_policy=_policy(values),
         **{setting.name: values[setting.name] for setting in SCALARS},
     )
