@@ -120,6 +120,9 @@ def _with_harm(run: CheckState, protocol: Protocol, searched: Searched, result: 
     expected = run.expected if protocol.has_expected_searches else None
     if not check_summary.losses(check_summary.known_violations(searched, expected)):
         return result
+    # We count the bugs of Malachi's code, which has fixed some design flaws and added others.
+    if protocol != TODAY:
+        return "loses records: known bugs, none new"
     from malachi_model.checker.model.findings.bugs import BUGS  # noqa: PLC0415 - slow to import
 
     return f"loses records: {len(BUGS)} known bugs, none new"
