@@ -42,7 +42,7 @@ class Client(TopicRequests):
 
     A request raises `RequestError` if it is refused, or if its reply does not come. Besides the
     refusals of `Cluster`, the `reason` can be `too_large` or `overloaded`. A request raises
-    ConnectionError if it could not be sent to any frontend, and has then had no effect.
+    ConnectionError if it could not be sent to any frontend. It has then had no effect.
     """
 
     def __init__(self, address: str, timeout: float) -> None:
