@@ -70,7 +70,13 @@ RUNS_OF_THE_RELEASE = {"documented": 850, "repaired": 850, "target": 1_000}
 FIRST_SEEDS = 40
 """Most bugs show within so many runs, which cost less than the small scopes together."""
 SMALL_STATES = 1_000
-CHANGES = ("blind_changes", "earlier_changes", "design_changes", "published_changes")
+CHANGES = (
+    "blind_changes",
+    "earlier_changes",
+    "design_changes",
+    "published_changes",
+    "plausible_changes",
+)
 MALACHI = (DOCUMENTED, REPAIRED)
 
 Part = tuple[str, Callable[[], bool]]
