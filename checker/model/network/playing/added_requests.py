@@ -21,6 +21,7 @@ from malachi_model.checker.model.network.simulator.clients import Session
 from malachi_model.checker.model.network.simulator.new_requests import EXTENDED
 from malachi_model.checker.model.network.simulator.revisions import LATEST
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import Operation
 from malachi_model.reference.target.values import Disk, RequestId
 from malachi_model.spec.maps import Map
@@ -43,6 +44,7 @@ RETRY = 0.35  # for each of those, before each other request; the cluster change
 ADDED_REQUEST = 0.35  # before each other request, which the new one has to meet
 COMMIT_FIRST = 0.5  # most runs have no commits, and a request about a group needs some
 DEFAULT = 0.3  # for an optional field
+BACKLOG = 10  # jobs at a frontend; with many more, the liveness phase would run out of messages
 CLIENTS = ("n1", "n2", "n3")
 NUMBERS = (0, 1, 1, 2, 3, 100)
 DISTANCES_FROM_THE_END = (0, 0, -1, -1, -2, -5, -(1 << 64), 1)  # the farthest gives the offset 0
@@ -52,6 +54,9 @@ LENGTHS = (0, 1, 1, 2, 3)
 def added_asks(player: Player, workload: Workload) -> Iterator[Ask]:
     """Yield what clients send before a run's next request. Play each before taking the next."""
     dice, network = workload.dice, player.network
+    nodes = network.nodes.values()
+    if any(isinstance(node, Frontend) and len(node.jobs) >= BACKLOG for node in nodes):
+        return
     for session in list(islice(reversed(network.sessions.values()), RECENT_CLIENTS)):
         yield from _next_of_client(player, workload, session)
     if (kind := draw_added_kind(player, workload)) is None:
