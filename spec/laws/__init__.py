@@ -1,7 +1,7 @@
-"""The laws, one module a chapter.
+"""The invariants of Malachi's protocol, with one module for each chapter of the specification.
 
-All modules are imported here, so that the laws have one order whichever module is asked for first.
-The order decides which law is reported where a step breaks several.
+All modules are imported here, so that the invariants are registered in the same order whichever
+module is asked for first. If a step violates several, that order decides which one is reported.
 """
 
 from importlib import import_module

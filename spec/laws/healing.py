@@ -1,4 +1,21 @@
-"""The laws of healing: what a failover may seal, and which copies are read and removed."""
+"""The invariants of healing: what a failover may seal, and which copies are read and removed.
+
+When a primary fails, the coordinator *fences* the copies of its active segment: each stops taking
+records, and reports its end. For example, b1 is dead, and b2 and b3 report 5 and 7. They are a
+majority, so the segment is sealed at 7, and b3 becomes the primary (the first of the replica set).
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Asking` describes a failover: the brokers that it `asked`, and in `counted` the (broker, end)
+  answers of the intact copies.
+- `Seen` is one frontend's state for one range, with its cached head and its cached listing (view).
+- A *probe* asks a copy whether it is fenced. A fence is *orphaned* if no seal has followed it.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`. `@tempting` marks a plausible claim that Malachi violates, which
+is kept to show a known bug.
+"""
 
 from malachi_model.spec.premises import after, everywhere, tempting, where
 from malachi_model.spec.truth import (
@@ -87,12 +104,12 @@ def an_acknowledged_record_is_at_the_head_of_its_set(
     segment: Segment, replicas: Replicas, batch: Acknowledged
 ) -> bool:
     """[HEA-26] The listed primary holds each acknowledged record at its offset. (S5, S7, S8)"""
-    head = copy_at(replicas, segment.replica_set[0])
-    if head is None:
+    primary_copy = copy_at(replicas, segment.replica_set[0])
+    if primary_copy is None:
         return False
     first = batch.first - segment.start_offset
-    standing = head.records[first : first + len(batch.records)]
-    return [each.value for each in standing] == [each.value for each in batch.records]
+    held = primary_copy.records[first : first + len(batch.records)]
+    return [record.value for record in held] == [record.value for record in batch.records]
 
 
 @after("a moved replica")
@@ -205,12 +222,12 @@ def a_delivered_record_lies_below_the_edge(listing: Listing, delivered: Delivere
 
 def is_sealed_between(before: Listing, segment_id: SegmentId, after: Listing) -> bool:
     """Whether a step sealed the segment."""
-    held, now = entry_of(before, segment_id), entry_of(after, segment_id)
+    old, new = entry_of(before, segment_id), entry_of(after, segment_id)
     return (
-        held is not None
-        and now is not None
-        and held.state is State.ACTIVE
-        and now.state is State.SEALED
+        old is not None
+        and new is not None
+        and old.state is State.ACTIVE
+        and new.state is State.SEALED
     )
 
 

@@ -1,4 +1,7 @@
-"""The laws of the ideal: what clients see of a topic is a queue for each key."""
+"""The invariants of the abstract log: to its clients, a topic is one append-only queue per key.
+
+For example, a step may turn the queue (a0, a1) into (a0, a1, a2), but not into (a0, a2).
+"""
 
 from malachi_model.spec import ideal
 from malachi_model.spec.ideal import Queue

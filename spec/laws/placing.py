@@ -1,4 +1,15 @@
-"""The laws of placing: where a new segment is kept, and what is reported of thin ones."""
+"""The invariants of replica placement: which brokers get a new segment.
+
+Replicas are spread over *failure domains*, such as racks. For example, b1 and b2 are in one rack,
+and b3 is in another. A segment with two replicas then has to use b3.
+
+A `Wish` holds a frontend's placement settings. A segment is *thin* if it spans fewer than
+`min_domains` domains. A *hard* policy refuses to open such a segment, and a soft one reports it.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`.
+"""
 
 from collections import Counter
 
@@ -48,8 +59,8 @@ def a_new_segment_spans_as_many_domains_as_it_can(
     replica_set: tuple[Broker, ...], wish: Wish
 ) -> bool:
     """[PLC-8] A new replica set uses every failure domain before it uses one twice. (S32)"""
-    there = domains_of(wish.brokers, wish)
-    return domains_of(replica_set, wish) == min(wish.replication_factor, there)
+    available = domains_of(wish.brokers, wish)
+    return domains_of(replica_set, wish) == min(wish.replication_factor, available)
 
 
 @after("a call to produce")
@@ -74,30 +85,33 @@ def a_placement_is_refused_only_where_domains_are_missing(reply: object, wish: W
     """[PLC-10] `insufficient_domains` reports a real shortage, with the right numbers. (S32)"""
     if not isinstance(reply, Refusal) or not isinstance(reply, InsufficientDomains):
         return True
-    most = min(wish.replication_factor, domains_of(wish.brokers, wish))
-    return most < (wish.min_domains or 0) == reply.required and reply.covered == most
+    reachable = min(wish.replication_factor, domains_of(wish.brokers, wish))
+    return reachable < (wish.min_domains or 0) == reply.required and reply.covered == reachable
 
 
 @after("a command", "a refresh", "news of brokers")
 @where(
     "a segment is thin, or one is counted",
-    lambda known, wish, counted: bool(counted) or bool(_thin(known, wish)),
+    lambda known, wish, counted: bool(counted) or bool(_count_thin_segments(known, wish)),
     never="no segment spans fewer domains than it should",
 )
 def thin_segments_are_counted(known: Known, wish: Wish, counted: Map[TopicName, Count]) -> bool:
     """[PLC-18] A frontend reports how many segments of each topic span too few domains. (S32)"""
-    return dict(counted.items()) == dict(_thin(known, wish))
+    return dict(counted.items()) == dict(_count_thin_segments(known, wish))
 
 
 def domains_of(brokers: tuple[Broker, ...], wish: Wish) -> int:
     """Count the failure domains that these brokers span."""
     if wish.spread_by is None:
         return len(set(brokers))
-    nowhere: Map[str, str] = Map()
-    return len({wish.attributes.get(broker, nowhere).get(wish.spread_by) for broker in brokers})
+    # All brokers that lack the attribute count as one domain.
+    no_attributes: Map[str, str] = Map()
+    return len(
+        {wish.attributes.get(broker, no_attributes).get(wish.spread_by) for broker in brokers}
+    )
 
 
-def _thin(known: Known, wish: Wish) -> Counter[TopicName]:
+def _count_thin_segments(known: Known, wish: Wish) -> Counter[TopicName]:
     """Count each topic's segments that span too few domains, if a spread is required at all."""
     least = wish.min_domains
     if wish.spread_by is None or least is None:

@@ -1,4 +1,21 @@
-"""The laws of producing: what was acknowledged, and how the counter moves."""
+"""The invariants of producing: where acknowledged records are, and how the next offset moves.
+
+A frontend first *plans* a batch: it reserves offsets from its own counter. The primary decides the
+real offsets. For example, a plan for two records raises the counter from 5 to 7. Another frontend
+was faster, so the primary stores them at 6 and 7, and its reply raises the counter to 8.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Seen` is one frontend's state for one range: the next offset (`counter`), the number of the next
+  segment (`sequence`), the cached `head`, the pending roll (`owed`), the unanswered fence
+  (`awaited`), and the `listing` in its *view*, which is its cached copy of the metadata.
+- `Heard` is the primary's reply to a batch: `Appended`, `Sealed` if it is fenced, or a failure.
+- A range is *recovered* once the frontend knows its end, and *retired* after a split or a merge.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`.
+"""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -37,8 +54,8 @@ def acknowledged_records_lie_below_the_edge(listing: Listing, batch: Acknowledge
 def an_acknowledged_record_stands_where_it_was_placed(stored: Stored, batch: Acknowledged) -> bool:
     """[PRD-27] The primary holds each acknowledged record at its reported offset. (S7, S8)"""
     first = batch.first - stored.primary.start
-    standing = stored.primary.records[first : first + len(batch.records)]
-    return [each.value for each in standing] == [each.value for each in batch.records]
+    held = stored.primary.records[first : first + len(batch.records)]
+    return [record.value for record in held] == [record.value for record in batch.records]
 
 
 @everywhere
@@ -68,10 +85,11 @@ def an_answered_batch_is_acknowledged_where_it_stands(
 @everywhere
 def a_plan_raises_the_counter_by_its_batch(before: Seen, count: Count, after: Seen) -> bool:
     """[PRD-16] Offsets are reserved at the counter, or at the start of an adopted head. (S9)"""
-    floor = before.next_offset
+    first_offset = before.next_offset
     if before.head is None and after.head is not None:
-        floor = max(floor, after.head.start_offset)
-    return after.counter == floor + count
+        # Another frontend may have opened this segment, at an offset above our counter.
+        first_offset = max(first_offset, after.head.start_offset)
+    return after.counter == first_offset + count
 
 
 @after("an answer")
@@ -161,7 +179,7 @@ def no_two_acknowledged_batches_share_an_offset(
 ) -> bool:
     """[PRD-27] The acknowledged batches of a range, even expired ones, never overlap. (S7)"""
     spans = sorted((batch.first, batch.last) for batch in batches)
-    return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
+    return all(last < next_first for (_, last), (next_first, _) in pairwise(spans))
 
 
 @after("a failed batch")

@@ -1,4 +1,19 @@
-"""The laws of ranges: what the control plane lists."""
+"""The invariants of the control plane's metadata: ranges, segments and committed positions.
+
+A *range* is like a partition that can be split or merged (a *reshape*), which retires it. The
+active ranges *tile* the keyspace: they cover it without a gap or an overlap. Likewise, the segments
+of a range tile its offsets, for example as [0, 5), [5, 9), and an active segment from 9 on.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Blocks` has the (id, range) pairs of a topic.
+- A `Catalog` has the metadata of each vnode (a shard of the control plane). `whole` merges them.
+- `Asked` is a call of a frontend: its (command, reply) pairs in `heard`, and its own `reply`.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`.
+"""
 
 from collections.abc import Iterator
 from itertools import pairwise
@@ -54,7 +69,7 @@ def a_new_segment_begins_where_the_sealed_ones_end(before: Listing, after: Listi
 @where("two segments are listed", lambda listing: len(listing) > 1)
 def a_range_has_at_most_one_head(listing: Listing) -> bool:
     """[RNG-2] A range writes to one segment at a time, and that is its last one. (S2)"""
-    return all(earlier[1].state is State.SEALED for earlier, _ in pairwise(listing))
+    return all(earlier.state is State.SEALED for (_, earlier), _ in pairwise(listing))
 
 
 @after("a recorded seal", "an unanswered seal")
@@ -91,9 +106,11 @@ def the_active_ranges_tile_the_keyspace(blocks: Blocks) -> bool:
     active = sorted(
         (block.key_start, block.key_end) for _, block in blocks if block.state is State.ACTIVE
     )
-    meets = [0, *(end for _, end in active)]
-    begins = [*(start for start, _ in active), blocks[0][1].keyspace_size]
-    return meets == begins
+    # Each range must start where the previous one ends. For [0, 2) and [2, 4) in a keyspace of size
+    # 4, both lists are [0, 2, 4].
+    ends = [0, *(end for _, end in active)]
+    next_starts = [*(start for start, _ in active), blocks[0][1].keyspace_size]
+    return ends == next_starts
 
 
 @where(
@@ -117,8 +134,8 @@ def an_ancestor_is_listed_once_and_after_its_own(blocks: Blocks) -> bool:
     return all(
         len(set(block.parents)) == len(block.parents)
         and all(
-            set(known[parent].parents) <= set(block.parents[:place])
-            for place, parent in enumerate(block.parents)
+            set(known[parent].parents) <= set(block.parents[:index])
+            for index, parent in enumerate(block.parents)
         )
         for _, block in blocks
     )
@@ -161,12 +178,12 @@ def a_range_that_was_listed_keeps_its_block(before: Blocks, after: Blocks) -> bo
 )
 def only_a_sealed_segment_is_removed(before: Catalog, after: Catalog) -> bool:
     """[RNG-20] A head leaves the listing only with its whole topic. (S30)"""
-    held, now = whole(before), whole(after)
+    old, now = whole(before), whole(after)
     return all(
         segment_id in now.segments
         or segment.state is State.SEALED
         or segment.range_id not in now.ranges
-        for segment_id, segment in held.segments.items()
+        for segment_id, segment in old.segments.items()
     )
 
 
@@ -183,7 +200,7 @@ def a_request_is_answered_by_the_control_plane(request: Command, asked: Asked) -
 @after("a commit")
 @where(
     "a commit of a position is answered",
-    lambda asked, after: any(True for _ in _answered(asked, after)),
+    lambda asked, after: any(True for _ in _confirmed_commits(asked, after)),
 )
 def a_commit_that_is_answered_stands(asked: Asked, after: Catalog) -> bool:
     """[RNG-24] The control plane holds a successful commit's positions in active ranges. (S31)"""
@@ -191,7 +208,7 @@ def a_commit_that_is_answered_stands(asked: Asked, after: Catalog) -> bool:
     return all(
         (command.group, command.topic) in committed
         and committed[command.group, command.topic].get(range_id) == command.positions[range_id]
-        for command, range_id in _answered(asked, after)
+        for command, range_id in _confirmed_commits(asked, after)
     )
 
 
@@ -203,7 +220,7 @@ def an_expired_id_is_not_given_again(listing: Listing, gone: frozenset[SegmentId
     return all(segment_id not in gone for segment_id, _ in listing)
 
 
-def _answered(asked: Asked, after: Catalog) -> Iterator[tuple[CommitOffset, RangeId]]:
+def _confirmed_commits(asked: Asked, after: Catalog) -> Iterator[tuple[CommitOffset, RangeId]]:
     """Yield each successful commit with each range for which its position must be stored."""
     now = whole(after)
     return (

@@ -1,4 +1,22 @@
-"""The laws of reading: what a page delivers, what it says it passed, and where it stops."""
+"""The invariants of reading: what a page delivers, which losses it reports, and where it stops.
+
+A consumer of a range reads its *sources* in turn: the ancestors from which the range was split or
+merged, and then the range itself. A cursor is the index of a source and an offset in it. For
+example, a consumer asks for two records at (0, 3), but offsets 3 and 4 have expired. The page then
+has a *skip* of two offsets from 3, the records 5 and 6, and the cursor (0, 7).
+
+- A `Passage` is a page with its request: the cursor `asked`, and the most records (`budget`). Its
+  field `passed` has all records that were written between the two cursors, delivered or not.
+- Such a record `is_known` if it is below the frontend's *counter*, its next offset for the range.
+- `Seen` is a frontend's state for one range. It is *recovered* once it knows the range's end.
+- The *edge* of a sealed segment is its end offset.
+- A *history* reads the same sources as a consumer, but ends with the cursor DONE.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`. `@tempting` marks a plausible claim that Malachi violates, which
+is kept to show a known bug.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
@@ -76,15 +94,15 @@ def a_page_lists_every_loss_that_it_passed(passage: Passage) -> bool:
 def a_skip_covers_nothing_that_is_stored(passage: Passage) -> bool:
     """[RDG-20] A page's skips are in order, are not empty, and cover no stored record. (S17)"""
     skips = passage.page.skips
-    places = [(passage.sources.index(skip.source_range_id), skip.from_offset) for skip in skips]
+    starts = [(passage.sources.index(skip.source_range_id), skip.from_offset) for skip in skips]
     return (
-        all(earlier < later for earlier, later in pairwise(places))
+        all(earlier < later for earlier, later in pairwise(starts))
         and all(skip.offsets is None or skip.offsets > 0 for skip in skips)
         and not any(
-            covers(passage, skip, each)
+            covers(passage, skip, record)
             for skip in skips
-            for each in passage.passed
-            if each.is_stored
+            for record in passage.passed
+            if record.is_stored
         )
     )
 
@@ -143,12 +161,12 @@ def a_page_with_room_has_read_to_the_known_end(passage: Passage, seen: Seen) -> 
     if len(passage.page.records) >= passage.budget:
         return True
     source, offset = cursor_of(passage.page.cursor)
-    ends = [
-        end
-        for _, segment in seen.listing
-        if (end := seen.next_offset if (edge := edge_of(segment)) is None else edge)
-        > segment.start_offset
-    ]
+    ends = []
+    for _, segment in seen.listing:
+        edge = edge_of(segment)
+        end = seen.next_offset if edge is None else edge
+        if end > segment.start_offset:
+            ends.append(end)
     return source >= len(passage.sources) - 1 and offset >= max(ends, default=0)
 
 
@@ -194,8 +212,8 @@ def a_page_stands_in_order(stretches: Sequence[tuple[int, int, int]]) -> bool:
     Each stretch is a run of records, given as (source, first offset, count).
     """
     return all(
-        one[0] < other[0] or (one[0] == other[0] and one[1] + one[2] <= other[1])
-        for one, other in pairwise(stretches)
+        source < next_source or (source == next_source and first + count <= next_first)
+        for (source, first, count), (next_source, next_first, _) in pairwise(stretches)
     )
 
 
@@ -215,8 +233,8 @@ def a_skip_counts_each_offset_that_is_gone_once(
     skips = list(skips_before(passage, source, offset))
     if any(skip.offsets is None for skip in skips):
         return True
-    told = sum(offset < skip.from_offset + (skip.offsets or 0) for skip in skips)
-    return told == (1 if is_gone else 0)
+    covering_skips = sum(offset < skip.from_offset + (skip.offsets or 0) for skip in skips)
+    return covering_skips == (1 if is_gone else 0)
 
 
 @after("a page")
@@ -273,6 +291,7 @@ def a_read_steps_over_no_stored_record(
     """
     if not each.is_stored or each.offset < offset:
         return not came
+    # The read has answered `eof`, which is wrong if the frontend knows of this record.
     if behind is None:
         return not came and (offset < 0 or not each.is_known)
     return list(came) == ([each.record] if each.offset < behind else [])
@@ -283,8 +302,8 @@ def a_page_of_a_history_is_further_on(asked: HistoryCursor, page: HistoryPage) -
     """[RDG-27] Each page of a history advances the cursor, or returns DONE. (S34, P8)"""
     if asked == DONE or page.cursor == DONE:  # noqa: PLR1714 - what is unknown has no hash
         return page.cursor == DONE
-    place = asked if isinstance(asked, Cursor) else Cursor(0, Offset(0))
-    return isinstance(page.cursor, Cursor) and place < page.cursor
+    start = asked if isinstance(asked, Cursor) else Cursor(0, Offset(0))
+    return isinstance(page.cursor, Cursor) and start < page.cursor
 
 
 @where("the budget is empty", lambda budget, _: budget < 1)

@@ -1,4 +1,21 @@
-"""The laws of reading anew: which read counts, and what a frontend knows after a restart."""
+"""The invariants of recovery: what a frontend knows, and may serve, after a restart.
+
+A frontend keeps nothing on disk. After a restart, it reads the metadata (a *refresh*), and learns
+where each range ends (a *recovery*). For example, a range has 7 records, and its primary is silent.
+The frontend must refuse consumers, since an empty page would tell them that they have caught up.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Seen` is one frontend's state for one range: the next offset (`counter`), the number of the next
+  segment (`sequence`), the cached `head`, the pending roll (`owed`), the unanswered fence
+  (`awaited`), and the `listing` in its *view*, which is its cached copy of the metadata.
+- `Viewed` is a read of the control plane that a refresh may install as the view.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`. `@tempting` marks a plausible claim that Malachi violates, which
+is kept to show a known bug.
+"""
 
 from malachi_model.spec.premises import after, everywhere, tempting, where
 from malachi_model.spec.replies import MetadataUnavailable, Refusal
@@ -12,6 +29,7 @@ def a_read_that_began_earlier_is_given_up(
     before: tuple[Viewed, ...], after: tuple[Viewed, ...]
 ) -> bool:
     """[RFR-4] Installing a pending read discards the reads that began before it. (S21)"""
+    # Both tuples have the pending reads, oldest first. `after` must be a proper suffix of `before`.
     return len(after) < len(before) and after == before[len(before) - len(after) :]
 
 
@@ -41,6 +59,7 @@ def a_recovery_learns_where_the_range_ends(seen: Seen, stored: Stored | None) ->
     _, segment = seen.listing[-1]
     end = edge_of(segment)
     if end is None:
+        # The last segment is active, so the range ends where the primary's copy does.
         end = segment.start_offset if stored is None else stored.primary.end
     return seen.next_offset >= end
 

@@ -1,4 +1,25 @@
-"""The laws of refreshing: what a frontend keeps and drops when it installs a newer view."""
+"""The invariants of refreshing: what a frontend keeps and drops when it installs newer metadata.
+
+A *refresh* reads the control plane, and installs the result later. For example, f1 reads, then
+seals a segment, and then installs the read, in which that segment is still active. So that the seal
+is not forgotten, f1 keeps its commands in a *journal*, and replays them on the read. A *recovery*
+then asks the primary where the range ends. It is *mute* if the primary does not answer.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Seen` is one frontend's state for one range: the next offset (`counter`), the number of the next
+  segment (`sequence`), the cached `head`, the pending roll (`owed`), the unanswered fence
+  (`awaited`), and the `listing` in its *view*, which is its cached copy of the metadata.
+- A `Catalog` has the metadata of each vnode (a shard of the control plane). `whole` merges them.
+- `Known` is a frontend's state for all ranges: its view (`catalog`), its heads and its journal.
+- `Viewed` is a read: its `catalog`, the `unread` vnodes, and the commands sent `since` it began.
+- `Asked` is a call of a frontend: its (command, reply) pairs in `heard`, and its own `reply`.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`. `@tempting` marks a plausible claim that Malachi violates, which
+is kept to show a known bug.
+"""
 
 from malachi_model.spec.commands import Command, CommitOffset, RegisterSegment, SealSegment
 from malachi_model.spec.premises import after, everywhere, tempting, where
@@ -30,7 +51,9 @@ def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
     if before.head is None:
         return after.head is None
     if after.is_retired and not is_sealed_in(after.listing, before.head.id):  # RFR-13
+        # The range takes no more records, but the view has no edge to which the counter could move.
         return after.head is None and after.counter == before.counter
+    # The view shows where the head ended if it lists it as sealed, or lists only later segments.
     edge = edge_shown(after.listing, before.head.id)
     if edge is None:
         return after.head == before.head and after.counter == before.counter
@@ -45,6 +68,7 @@ def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -
         return after.owed is None
     head = before.head
     is_of_head = head is not None and head.id == before.owed.segment_id and not after.is_retired
+    # If the view shows where the cached head ended, the head is dropped, and its roll with it.
     if is_of_head and edge_shown(after.listing, before.owed.segment_id) is not None:
         return after.owed is None
     return after.owed == (None if is_superseded(after.listing, before.owed) else before.owed)
@@ -146,7 +170,9 @@ def a_recovered_frontend_stands_at_the_edge(after: Seen) -> bool:
     if after.head is not None or not after.listing:
         return True
     last, segment = after.listing[-1]
-    edge, knows_more = edge_of(segment), (after.sequence or 0) > last.seq + 1
+    edge = edge_of(segment)
+    # A higher sequence shows that the frontend knows of a segment that its view lacks.
+    knows_more = (after.sequence or 0) > last.seq + 1
     return edge is None or knows_more or after.counter == edge
 
 
@@ -259,6 +285,7 @@ def a_refresh_holds_what_it_read_but_for_later_commands(read: Viewed, after: Kno
 )
 def what_the_read_can_take_survives_the_refresh(before: Known, read: Viewed, after: Known) -> bool:
     """[RFR-8] A refresh keeps the last journaled command on each subject, if replayable. (S21)"""
+    # A subject is what a command sets, such as one topic's policy or one segment's replicas.
     view = whole(after.catalog)
     return all(shows(view, command) for command in to_survive(before, read))
 
@@ -284,9 +311,11 @@ def what_was_commanded_since_the_read_survives_the_refresh(read: Viewed, after: 
 )
 def a_refresh_moves_no_position_back(read: Viewed, after: Known) -> bool:
     """[RFR-33] After a refresh, no position is below the one read or last committed since. (S31)"""
-    now = whole(after.catalog).committed
+    committed = whole(after.catalog).committed
+    # `asked_for` gives the positions that were read or committed since, by (group, topic).
     return all(
-        range_id in now.get(key, {}) and rank_of(now[key][range_id]) >= rank_of(position)
+        range_id in committed.get(key, {})
+        and rank_of(committed[key][range_id]) >= rank_of(position)
         for key, positions in asked_for(read)
         for range_id, position in positions.items()
     )
@@ -313,6 +342,7 @@ def the_journal_takes_what_changed_the_view(before: Known, asked: Asked, after: 
 
     Each command counts separately, even if a later one of the same call undoes its change.
     """
+    # None means that the frontend keeps no journal, which a call must not change.
     if before.journal is None or after.journal is None:
         return after.journal is before.journal
     return after.journal == (*before.journal, *asked.news)
@@ -424,11 +454,11 @@ def a_new_topic_has_no_positions(before: Catalog, after: Catalog) -> bool:
     Tempting and false: what was committed for a deleted topic is kept under its name, and its root
     range comes again with the same id.
     """
-    held, now = whole(before), whole(after)
+    old, new = whole(before), whole(after)
     return all(
-        range_id not in now.ranges
-        for (_, topic), positions in now.committed.items()
-        if topic in now.topics and topic not in held.topics
+        range_id not in new.ranges
+        for (_, topic), positions in new.committed.items()
+        if topic in new.topics and topic not in old.topics
         for range_id in positions
     )
 
@@ -461,6 +491,7 @@ def a_retry_does_not_return_to_the_closed_segment(
     """
     if (before.head, before.awaited, recorded) != (None, None, None):
         return True
+    # Adopting a segment raises the sequence, unless the frontend has had that segment before.
     return after.sequence != before.sequence
 
 
@@ -487,11 +518,14 @@ def a_group_that_was_set_back_stays_back(read: Viewed, after: Known) -> bool:
 
     Tempting and false: a replayed commit is raised to the position that the read brings.
     """
-    last = {
-        ((each.group, each.topic), range_id): position
-        for each in read.since
-        if isinstance(each, CommitOffset)
-        for range_id, position in each.positions.items()
+    last_commits = {
+        ((command.group, command.topic), range_id): position
+        for command in read.since
+        if isinstance(command, CommitOffset)
+        for range_id, position in command.positions.items()
     }
-    now = whole(after.catalog).committed
-    return all(now[key].get(range_id) == position for (key, range_id), position in last.items())
+    committed = whole(after.catalog).committed
+    return all(
+        committed[key].get(range_id) == position
+        for (key, range_id), position in last_commits.items()
+    )

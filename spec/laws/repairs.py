@@ -1,7 +1,18 @@
-"""The invariants of the repairs: each says that one repair does what its clause says.
+"""The invariants of the repairs, which are our fixes for the known bugs of Malachi's protocol.
 
-They judge the step in which a repair acts, so they break before a client is harmed. Each is checked
-only while its repair is on, and no known hole excuses it.
+Each invariant checks the step in which one repair acts, so it fails before a client is harmed. It
+is checked only while its repair is on, and no known bug excuses it. For example, the copies of a
+segment end at 7, 5 and 2. Serving offset 6 violates an invariant here at once, although a consumer
+is harmed only if a failover later seals the segment at 5.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- A *view* is a frontend's cached metadata. A *refresh* reads it again from the *vnodes*, the shards
+  of the control plane. A reply *brings* a topic if it carries that topic's current metadata.
+- `mark` is a frontend's high-water mark: it knows that a majority has all records below it. Its
+  *horizon*, up to which it serves reads, is the higher of the mark and the listed edges.
+- A *fence* stops a copy from taking records. A *move* gives a segment other replicas.
+- A *sweep* deletes the copies that the control plane no longer needs.
 """
 
 from collections.abc import Collection, Hashable, Mapping
@@ -117,9 +128,11 @@ def a_recovery_takes_what_a_majority_holds(
     head: Segment, answers: Mapping[Broker, Offset], end: Offset | None
 ) -> bool:
     """[REP-6] A recovery learns the majority's end, or none if silent replicas could change it."""
-    replicas, top = head.replica_set, answers[head.replica_set[0]]
-    least = _held_by_a_majority([answers.get(each, head.start_offset) for each in replicas])
-    most = _held_by_a_majority([answers.get(each, top) for each in replicas])
+    replicas = head.replica_set
+    primary_end = answers[replicas[0]]
+    # A silent replica may have anything from no record to all that the primary has.
+    least = _held_by_a_majority([answers.get(broker, head.start_offset) for broker in replicas])
+    most = _held_by_a_majority([answers.get(broker, primary_end) for broker in replicas])
     return end == (least if least == most else None)
 
 
@@ -139,6 +152,7 @@ def a_read_reaches_what_is_known_to_be_durable(
     stop: Offset, listing: Listing, mark: Offset
 ) -> bool:
     """[REP-7] A frontend never assumes that a range ends before a record it lists as durable."""
+    # `stop` is where the read took the range to end.
     return not _lists_any(listing, stop, mark)
 
 
@@ -178,11 +192,12 @@ def a_range_keeps_its_edge(before: Listing, now: Listing, deleted: SegmentId | N
 
     A deleted segment may stay listed for this purpose, but only with length 0.
     """
-    (last, _), left = before[-1], None if deleted is None else entry_of(now, deleted)
+    last_id, _ = before[-1]
+    remnant = None if deleted is None else entry_of(now, deleted)
     if opened := dict(now).keys() - dict(before).keys():
-        return min(opened) > last
-    is_kept = (max(dict(now), default=None), _last_edge(now)) == (last, _last_edge(before))
-    return is_kept and (left is None or left.length == 0)
+        return min(opened) > last_id
+    is_kept = (max(dict(now), default=None), _last_edge(now)) == (last_id, _last_edge(before))
+    return is_kept and (remnant is None or remnant.length == 0)
 
 
 @after("a step of a repair")
@@ -232,6 +247,7 @@ def a_move_names_what_its_sender_saw(
 
     A move that is meant for an active segment names `WHILE_ACTIVE` instead of that number.
     """
+    # If its sender seals the active segment along with the move, the move meets a sealed one.
     moves = WHILE_ACTIVE if seen.is_active != is_sealed_with_it else seen.moves
     return _expected_by(sent) == (seen.replicas, moves)
 
@@ -270,9 +286,12 @@ def a_failover_goes_on_exactly_with_enough_fences(
 
     With n replicas and a majority of q, it needs n - q + 1, both to begin and to seal.
     """
-    majority, alive = len(replicas) // 2 + 1, live.intersection(replicas)
+    majority = len(replicas) // 2 + 1
+    alive = live.intersection(replicas)
     is_needed = replicas[0] not in live or len(alive) < majority or not damaged.isdisjoint(replicas)
-    return goes_on == (is_needed and len(alive & reached - damaged) >= len(replicas) - majority + 1)
+    fenceable = alive & (reached - damaged)
+    # With this many fences, the other replicas are too few to acknowledge another batch.
+    return goes_on == (is_needed and len(fenceable) >= len(replicas) - majority + 1)
 
 
 @after("a step of a repair")
@@ -281,6 +300,7 @@ def a_deleted_copy_stays_fenced_at_its_end(
     ended: Offset, fenced_at: Offset | None, start: Offset | None, records: int
 ) -> bool:
     """[REP-18] A deleted copy leaves an empty, fenced log at its end, so reads below it fail."""
+    # `ended` is the copy's end before the deletion. The other values describe what is left.
     return (fenced_at, start, records) == (ended, ended, 0)
 
 
@@ -345,6 +365,7 @@ def no_command_lands_on_a_later_version(named: int, current: int, is_applied: bo
 @everywhere
 def no_order_deletes_the_copy_of_a_later_move(order: int, copy: int, is_obeyed: bool) -> bool:
     """[REP-23] A broker obeys an order to delete a copy exactly if no later move made that copy."""
+    # `order` and `copy` are the numbers of the moves that caused the order and made the copy.
     return is_obeyed == (copy <= order)
 
 
@@ -365,6 +386,7 @@ def no_old_head_takes_a_batch_once_its_name_is_used_again(
 
 
 def _last_edge(listing: Listing) -> Offset | None:
+    """Return the end of the last listed segment, or None if it is active or there is none."""
     return edge_of(listing[-1][1]) if listing else None
 
 
@@ -385,16 +407,23 @@ def each_step_is_one_that_the_proof_allows(is_abstract_step: bool) -> bool:
 
 
 def _held_by_a_majority(ends: list[Offset]) -> Offset:
+    """Return the highest offset that a majority of copies reaches: 5 for the ends 7, 5 and 2."""
     return max(end for end in ends if 2 * sum(each >= end for each in ends) > len(ends))
 
 
 def _lowers(before: Positions, asked: Positions) -> bool:
-    return any(_rank(at) < _rank(before.get(each, at)) for each, at in asked.items())
+    """Whether a commit of the positions `asked` would move a group back in some range."""
+    return any(
+        _rank(position) < _rank(before.get(range_id, position))
+        for range_id, position in asked.items()
+    )
 
 
 def _rank(position: CommittedPosition) -> tuple[int, ...]:
+    """Return a sort key for a position, which puts `start` before every cursor."""
     return position if isinstance(position, Cursor) else ()
 
 
 def _expected_by(move: SetSegmentReplicas) -> tuple[Replicas, int] | None:
+    """Return the replicas and the move count that a move expects, if it names any."""
     return (move.expected, move.moves) if isinstance(move, ReplaceSegmentReplicas) else None

@@ -1,4 +1,23 @@
-"""The laws of rolling: fences, the lengths they answer, and what frontends make of them."""
+"""The invariants of rolling, which closes a range's active segment so that the next can open.
+
+A roll has three steps. A frontend notes that it *owes* the roll. It sends a *fence*, at which the
+primary stops taking records and answers with its end. Then it records that end in the control
+plane, which *seals* the segment. For example, a frontend has reserved offsets up to 9, but the
+fence answers 7. The segment is sealed at 7, and the frontend's next offset goes back to 7.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Seen` is one frontend's state for one range: the next offset (`counter`), the number of the next
+  segment (`sequence`), the cached `head`, the pending roll (`owed`), the unanswered fence
+  (`awaited`), and the `listing` in its *view*, which is its cached copy of the metadata.
+- `Closing` is the answer to a fence. `Heard` is the reply to a batch, which a fenced copy refuses
+  with `Sealed`. A *plan* reserves the offsets for a batch.
+
+`@after` names the steps after which an invariant is checked; without it, the invariant is about
+states. `@where` gives its precondition. A docstring begins with the id of the rule, and may end
+with ids from `spec/properties.md`. `@tempting` marks a plausible claim that Malachi violates, which
+is kept to show a known bug.
+"""
 
 from collections.abc import Iterable
 
@@ -104,6 +123,7 @@ def a_conflict_takes_the_length_on_record(
     recorded: Listing, closing: Closing, before: Seen, after: Seen
 ) -> bool:
     """[ROL-8] A frontend whose seal comes second continues at the edge of the first seal. (S6)"""
+    # `recorded` is the control plane's listing, which may have a seal that the view lacks.
     segment = entry_of(recorded, closing.segment_id)
     if segment is None or segment.state is State.ACTIVE or calls_sealed(before, closing):
         return True
@@ -344,9 +364,9 @@ def heads_in(listing: Listing) -> list[SegmentId]:
 
 def names(seen: Seen, segment_id: SegmentId) -> bool:
     """Whether a frontend writes to a segment or owes its roll."""
-    return segment_id in {part.id for part in (seen.head,) if part} | {
-        part.segment_id for part in (seen.owed,) if part
-    }
+    cached = {seen.head.id} if seen.head else set()
+    rolling = {seen.owed.segment_id} if seen.owed else set()
+    return segment_id in cached | rolling
 
 
 def has_another(seen: Seen, segment_id: SegmentId) -> bool:

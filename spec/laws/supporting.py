@@ -3,6 +3,19 @@
 An invariant can hold in every reachable state, and still be broken by a step from an unreachable
 state that satisfies it. These invariants exclude such states: from any state that satisfies them
 and those of the chapters, every step leads to another such state, whatever its integers are.
+
+For example, take a state in which a fence's answer in flight says 5, although the copy ends at 7.
+Recording that seal would hide two records. No run reaches that state, and an invariant here says
+so.
+
+- A `Listing` has the (id, segment) pairs that the control plane or a view lists, oldest first.
+- A range's *head* is its active segment. The *edge* of a sealed segment is its end offset.
+- `Seen` is one frontend's state for one range: the next offset (`counter`), the number of the next
+  segment (`sequence`), the cached `head`, the pending roll (`owed`), the unanswered fence
+  (`awaited`), and the `listing` in its *view*, which is its cached copy of the metadata.
+- A *fence* stops a copy from taking records. Its *latch* (`answered`) is the (end, byte size) with
+  which it answered its first fence. `Closing` is such an answer in flight.
+- A *plan* reserves offsets for a batch. A head's *tally* counts the bytes that were sent to it.
 """
 
 from malachi_model.spec.laws.ranges import (
@@ -15,7 +28,7 @@ from malachi_model.spec.vocabulary import ByteSize, Dispatch, Offset, Segment, S
 
 def segments_are_numbered_without_a_gap(listing: Listing) -> bool:
     """[PRD-10] The segments of a range are numbered 0, 1, 2 and so on, as long as none expires."""
-    return all(segment_id.seq == place for place, (segment_id, _) in enumerate(listing))
+    return all(segment_id.seq == index for index, (segment_id, _) in enumerate(listing))
 
 
 def no_segment_ends_before_it_begins(listing: Listing) -> bool:
@@ -32,8 +45,8 @@ def a_listing_only_grows(before: Listing, after: Listing) -> bool:
     if len(after) not in {len(before), len(before) + 1}:
         return False
     return all(
-        old[0] == new[0] and (old[1] == new[1] or is_closed_from(old[1], new[1]))
-        for old, new in zip(before, after, strict=False)
+        old_id == new_id and (old == new or is_closed_from(old, new))
+        for (old_id, old), (new_id, new) in zip(before, after, strict=False)
     ) and (len(after) == len(before) or after[-1][1].state is State.ACTIVE)
 
 
@@ -171,8 +184,8 @@ def begins_at(listing: Listing, segment_id: SegmentId, start: Offset) -> bool:
 def is_of(view: Listing, listing: Listing) -> bool:
     """Whether a view is a prefix of a listing, apart from segments that were sealed since."""
     return len(view) <= len(listing) and all(
-        old[0] == new[0] and (old[1] == new[1] or is_closed_from(old[1], new[1]))
-        for old, new in zip(view, listing, strict=False)
+        old_id == new_id and (old == new or is_closed_from(old, new))
+        for (old_id, old), (new_id, new) in zip(view, listing, strict=False)
     )
 
 
