@@ -1,4 +1,9 @@
-"""Puts the nodes of programs into a network, each behind the monitor of its role."""
+"""Puts the nodes of programs into a network, each behind the monitor of its role.
+
+A *monitor* passes each event to the user's program, and checks the answer against the rules. For
+example, with `--role store`, the steps of b1, b2 and b3 go through their monitors to the program,
+while the reference takes the steps of all other nodes.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -46,6 +51,7 @@ class Cast:
         self.acting = ""
         """The role of the node that got the last event."""
         self.first: dict[Address, Node] = {}
+        """The initial state of each node."""
         self.monitors: dict[Address, Monitor] = {}
         self._brokers = set(layout.brokers)
 
@@ -66,13 +72,15 @@ class Cast:
             self._brokers.add(node.disk.broker)
         if role_of(node) not in self.programs.roles:
             return
-        self.acting, self.first[name] = role_of(node), node
+        self.acting = role_of(node)
+        self.first[name] = node
         program = ProgramNode(
             name, partial(self.programs.step, name), self.layout.revision, self._brokers
         )
         monitor = self.monitors[name] = MONITORS[self.acting](program)
         self.programs.boot(name, node, is_blank=True, is_killed=False)
         if isinstance(node, Store):
+            # A store starts on a blank disk, and takes that disk's id from the event.
             monitor.step(blank(node.settings, node.disk.broker), Start(node.disk.id))
         else:
             monitor.step(node, Start(0))

@@ -1,4 +1,15 @@
-"""The arranged races that only the test of a coordinator has. No frontend does its work there."""
+"""The arranged races that only the test of a coordinator has. No frontend does its work there.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+
+A *head* is a range's active segment. To *close* (or *roll*) it, a node *fences* its copies so that
+they take no more batches, *levels* them by having the missing records (a *tail*) sent to the
+shorter ones, and *seals* the segment at an end that a majority has.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -68,10 +79,12 @@ def _work_until(stage: Stage, is_done: Callable[[], bool], *suspects: Broker) ->
 
 
 def _await_seal(stage: Stage, *suspects: Broker) -> None:
+    """Run the coordinator, which suspects these brokers, until it has sealed the active segment."""
     _work_until(stage, lambda: stage.truth.log(ROOT).head is None, *suspects)
 
 
 def _bind(stage: Stage, policy: str) -> None:
+    """Give the topic one of the `POLICIES`, or an unknown one."""
     stage.ask(BindTopicPolicy(TOPIC, PolicyName(policy)))
 
 
@@ -127,6 +140,7 @@ def two_ends_of_four_copies(stage: Stage) -> None:
 
 
 def _is_whole_everywhere(stage: Stage) -> bool:
+    """Whether each replica of the last segment has a copy of it again."""
     segment = stage.segment()
     return all(stage.truth.copy_on(disk, segment) is not None for disk in segment.replicas)
 

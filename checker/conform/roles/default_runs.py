@@ -3,6 +3,10 @@
 Beside its fixed races, a role gets the runs in `selected_runs.json`. `python -m bench.role_runs`
 chooses them by the mutants that they kill. They are stored by name, so each stays a valid run when
 the roles or the draws change, and only catches less.
+
+A *race* is a scripted run, and a *mutant* is the reference with one small bug, which a run *kills*
+by failing. A name says how its run is made: `random-7` and `slow-7` are drawn from the seed 7,
+`stores-tick` is a race, and `stores-tick-at-an-edge` is that race with very high offsets.
 """
 
 import json
@@ -72,7 +76,7 @@ def races_for(roles: Collection[str]) -> dict[str, Arrangement]:
 
 
 def fixed_names(roles: Collection[str]) -> list[str]:
-    """Return the races that are played whatever they kill: they show what no mutant has."""
+    """Return the races that are always played, because they catch bugs that no mutant has."""
     fixed = [*PLAIN_RACES.values(), *VALUE_RACES.values()]
     fixed += (defect.shown_in for defect in TARGET_DEFECTS if defect.role in roles)
     fixed += (race for role in roles for race in OWN_RACES[role].values())
@@ -118,7 +122,7 @@ def plays_named(roles: Collection[str], names: Iterable[str]) -> dict[str, Play]
 
 
 def edge_names() -> list[str]:
-    """Return the names of the races with high offsets. One that names an offset may go astray."""
+    """Return the names of the races with high offsets. One with fixed offsets may test less."""
     return [name + AT_AN_EDGE for name in (*RACES, *FRONTEND_RACES)]
 
 
@@ -128,7 +132,10 @@ def case_names() -> list[str]:
 
 
 def play_counterexample(path: Path, programs: Programs) -> Trial:
-    """Play a stored counterexample as far as it goes. A correct program leaves it at some step."""
+    """Play those steps of a stored counterexample that are possible with this program.
+
+    The steps were recorded with a mutant, so it is normal that a correct program cannot take all.
+    """
     case = load_case(path)
     assert isinstance(case, TargetCase)
     script = script_of(case)

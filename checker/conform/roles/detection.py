@@ -37,6 +37,7 @@ def role_hint(adapter: AdapterSpec, limits: Limits) -> str:
 
 
 def _answers_as(role: str, adapter: AdapterSpec, limits: Limits) -> bool:
+    """Start the program once more, and return whether it completes the handshake of this role."""
     limits = replace(limits, start_ms=min(limits.start_ms, MOST_START_MS))
     # The user has seen the program's output at its first start.
     transport = partial(start_over_tcp, is_quiet=True) if adapter.tcp else start_over_pipes

@@ -1,7 +1,16 @@
-"""Judges a coordinator by the reports of each tick: what they allow, and what they demand.
+"""Checks a coordinator: its messages must be justified, and it must send those that are required.
 
-The promises of service would miss much: a frontend closes a head too, and a needless move breaks
-none of them. What the chapter leaves free stays free: the pace, the sources, and equal moves.
+At each tick, a coordinator acts on *reports*: the *views* (metadata) of topics, and each store's
+*inventory* of copies. The reference gets the same reports, and what it sends is *due*. For example,
+if a segment is past its retention, `Expire` is due at once. A due `Fence` may wait for some ticks.
+
+Liveness checks alone would miss much: a frontend closes segments too, and a needless move of a
+replica harms no client. The pace, the source of a copy, and the choice among equally good moves are
+left to the program.
+
+A *head* is a range's active segment. To *close* (or *roll*) it, a node *fences* its copies so that
+they take no more batches, *levels* them by having the missing records (a *tail*) sent to the
+shorter ones, and *seals* the segment at an end that a majority has.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -57,36 +66,48 @@ class Reports:
 
     def copies(self, segment: Segment) -> dict[Disk, m.CopyReport]:
         """Return what each disk that has reported has of a segment."""
-        none = m.CopyReport(m.Status.OPEN, segment.start, 0, 0)
-        return {it.disk: it.copies.get(segment.id, none) for it in self.node.inventories.values()}
+        empty = m.CopyReport(m.Status.OPEN, segment.start, 0, 0)
+        return {
+            inventory.disk: inventory.copies.get(segment.id, empty)
+            for inventory in self.node.inventories.values()
+        }
 
     def best_moves(self, topic: Topic, segment: Segment) -> list[tuple[Disk, Disk]]:
         """[TGT-48] Return all equally good moves, each as its old and its new disk."""
-        node, suspects = self.node, self.tick.suspects
+        node = self.node
+        suspects = self.tick.suspects
         known = [disk.broker for disk in node.membership.first_disks(node.settings)]
         if any(disk.broker not in known for disk in segment.replicas):
             return []
         settings = node.membership.applied_to(node.settings)
-        policy, retired = settings.policy_of(topic), node.membership.retired
+        policy = settings.policy_of(topic)
+        retired = node.membership.retired
         reported = self.copies(segment)
+        # A suspected broker keeps its copies until its grace period has run out.
         absent = retired | (suspects - node.spared.get(topic.name, frozenset()))
 
         def domains(disks: Sequence[Disk]) -> int:
             brokers = (disk.broker for disk in disks)
             return domains_covered(brokers, policy.spread_by, settings.attributes)
 
-        before, gains = domains(segment.replicas), {}
+        # A move's gain is (it replaces a lost or absent copy, the failure domains after it).
+        # Pairs compare in that order, and a move has to beat doing nothing.
+        domains_before = domains(segment.replicas)
+        gains = {}
         for old in segment.replicas:
+            # The broker has reported, but with another disk.
             is_lost = old.broker in node.inventories and old not in reported
             kept = [disk for disk in segment.replicas if disk != old]
             barred = suspects | retired | {disk.broker for disk in kept}
             for new in reported:
-                after = domains([*kept, new])
-                is_allowed = after >= min(before, policy.min_domains or 0)
+                domains_after = domains([*kept, new])
+                is_allowed = domains_after >= min(domains_before, policy.min_domains or 0)
                 if is_allowed and new != old and new.broker in known and new.broker not in barred:
-                    gains[old, new] = (is_lost or old.broker in absent, after)
+                    gains[old, new] = (is_lost or old.broker in absent, domains_after)
         best = max(gains.values(), default=None)
-        return [move for move, gain in gains.items() if gain == best and gain > (False, before)]
+        return [
+            move for move, gain in gains.items() if gain == best and gain > (False, domains_before)
+        ]
 
     def may_close(self, topic: Topic, head: Segment) -> bool:
         """[TGT-47] Whether a head has a cause to close, or there is any sign of a fault."""
@@ -99,13 +120,13 @@ class Reports:
         """Yield why these reports do not allow an order about a sealed segment."""
         match send.message:
             case m.Expire(segment_id):
-                if not any(_does_for(due, send) for due in self._orders()):
+                if not any(_satisfies(due, send) for due in self._reference_sends()):
                     yield Flaw(
                         "TGT-50",
                         "is not due, or names other limits than the topic has",
                     )
             case m.Remove(_, moves) if moves is not None:
-                if send not in self._orders():
+                if send not in self._reference_sends():
                     yield Flaw(
                         "TGT-51", "removes a copy that is not stale, or that may still be needed"
                     )
@@ -119,6 +140,7 @@ class Reports:
                 return
 
     def _flaws_in_healing(self, source: Address, order: m.SendTail, end: int) -> Iterator[Flaw]:
+        """Yield what is wrong with asking `source` to copy a segment that is sealed at `end`."""
         topic, segment = self.listing(order.segment.id)
         copies = self.copies(order.segment)
         disks: dict[Address, Disk] = {disk.broker: disk for disk in copies}
@@ -134,7 +156,8 @@ class Reports:
         if not is_listed and all(target != new for _, new in self.best_moves(topic, order.segment)):
             yield Flaw("TGT-48, TGT-60", f"makes a copy on {order.to}, which no best move needs")
 
-    def _orders(self) -> m.Sends:
+    def _reference_sends(self) -> m.Sends:
+        """Return what the reference's coordinator sends at this tick."""
         orders: m.Sends = self.rules.tick(self.node, self.tick)[1]
         return orders
 
@@ -155,9 +178,11 @@ class Duties(Evidence):
         self.sent_at: dict[m.Send, int] = {}
         """The last tick at which it has sent each message."""
         self.closable: set[SegmentId] = set()
+        """The active segments that it has ever had a reason to close."""
         self.wanted: list[m.Send] = []
         """What has been due since the last tick, and may be put off."""
         self.due_since: dict[m.Send, int] = {}
+        """The tick since which each unsent message has been due without a break."""
         self.viewed_from: set[tuple[Address, object]] = set()
         """The sender and the topic's name of each view."""
 
@@ -178,23 +203,25 @@ class Duties(Evidence):
             self.sent_at.update(dict.fromkeys(sends, self.ticks))
             self._check_due(event, sends, due)
         if isinstance(event, Tick):
+            # The program may put a fence off. The reference must wait only for those that it sent.
             heads = (it.segment for _, it in sends if isinstance(it, m.Fence))
             closing = {head.id for head in heads}
-            after = replace(
-                after, closings=Map(it for it in after.closings.items() if it[0] in closing)
+            kept = Map(
+                (head_id, state) for head_id, state in after.closings.items() if head_id in closing
             )
+            after = replace(after, closings=kept)
         return after, sends
 
     def _check_allowed(
         self, after: Coordinator, event: Event, new: list[m.Send], due: m.Sends
     ) -> None:
-        """Judge the messages that the program sends for the first time."""
-        known = [] if self.last is None else [self.last]
+        """Raise ClauseError if no recent reports justify one of the messages that are `new`."""
+        recent_reports = [] if self.last is None else [self.last]
         if isinstance(event, Delivery):
             # It may act on a report at once.
             suspects = frozenset() if self.last is None else self.last.tick.suspects
-            known.append(Reports(after, Tick(event.now, suspects), self.rules))
-        for reports in known:
+            recent_reports.append(Reports(after, Tick(event.now, suspects), self.rules))
+        for reports in recent_reports:
             for topic in reports.node.views.values():
                 heads = filter(None, (log.head for log in topic.logs.values()))
                 unknown = [head for head in heads if head.id not in self.closable]
@@ -209,7 +236,8 @@ class Duties(Evidence):
                 self.forbid(
                     event, send, Flaw("TGT-47", "fences an active segment without a reason")
                 )
-            flaws = [next(reports.flaws(send), None) for reports in known]
+            # A message is wrong only if neither the last tick's reports nor the newest allow it.
+            flaws = [next(reports.flaws(send), None) for reports in recent_reports]
             if flaws and flaws[0] is not None and None not in flaws:
                 self.forbid(event, send, flaws[0])
 
@@ -233,10 +261,14 @@ class Duties(Evidence):
                 harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
                 details = comparison(self.name, sends, missing, [], sends)
                 raise ClauseError(CLAUSES[type(missing[0].message)], harm, details)
-        self.wanted += (it for it in due if isinstance(it.message, m.Fence) or _levels(it.message))
+        self.wanted += (
+            it for it in due if isinstance(it.message, m.Fence) or _is_levelling(it.message)
+        )
         if not isinstance(event, Tick):
             return
-        unsent = [it for it in (*self.wanted, *self._lone_healing(due)) if it not in self.sent_at]
+        unsent = [
+            it for it in (*self.wanted, *self._sole_healing_requests(due)) if it not in self.sent_at
+        ]
         self.due_since = {it: self.due_since.get(it, self.ticks) for it in unsent}
         self.wanted = []
         for send, since in self.due_since.items():
@@ -250,9 +282,9 @@ class Duties(Evidence):
         since = self.ticks - BACKLOG_ROUNDS
         if self.sent_at.get(due, since) > since:
             return True
-        return any(at > since and _does_for(send, due) for send, at in self.sent_at.items())
+        return any(at > since and _satisfies(send, due) for send, at in self.sent_at.items())
 
-    def _lone_healing(self, due: m.Sends) -> list[m.Send]:
+    def _sole_healing_requests(self, due: m.Sends) -> list[m.Send]:
         """Return the request to each source, if one listed copy is all that there is to heal.
 
         Otherwise the pace, and the choice of a move, decide whose turn it is.
@@ -279,16 +311,18 @@ class Duties(Evidence):
         return [send for send in due if send.message == order and send.to not in suspects]
 
 
-def _levels(message: m.Message) -> bool:
+def _is_levelling(message: m.Message) -> bool:
+    """Whether a message asks to catch up a shorter copy of a segment that is being closed."""
     return isinstance(message, m.SendTail) and message.segment.seal is None
 
 
-def _does_for(send: m.Send, due: m.Send) -> bool:
-    """Whether a message does all that another does. Its routing is judged apart."""
+def _satisfies(send: m.Send, due: m.Send) -> bool:
+    """Whether a sent message achieves all that a due one does. Routing is checked separately."""
     match send.message, due.message:
         case m.RecordSeal(_, sealed), m.RecordSeal(_, head):
             return sealed == head  # Any end will do for which it has the evidence.
         case m.Expire(last, limits), m.Expire(wanted, needed) if limits == needed:
+            # Expiring or removing a segment also covers the earlier ones of its range.
             return last.range_id == wanted.range_id and last.seq >= wanted.seq
         case m.Remove(last, None), m.Remove(wanted, None) if send.to == due.to:
             return last.range_id == wanted.range_id and last.seq >= wanted.seq

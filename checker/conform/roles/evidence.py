@@ -1,7 +1,13 @@
-"""Judges a frontend or a coordinator: each message needs evidence among those that it has got.
+"""Checks that each message of a frontend or a coordinator is justified by those it has received.
 
-The promises judge what these roles achieve, on the reference's stores and vnodes. The checks here
-find a message that is unsafe even if it happens to do no harm in this run. They demand no message.
+For example, a node may send `RecordSeal` with the end 7 only after a majority of the replicas has
+answered `Fenced` with that end. A seal without this *evidence* is unsafe, even if it does no harm
+in this run and so violates no invariant. This module only forbids messages. The subclasses in
+`jobs` and `duties` also require some.
+
+A *view* is a topic's metadata, as sent by a *vnode* (a shard of the control plane). An *inventory*
+is a store's list of its copies. A batch with keys of several ranges is divided into *parts*, each
+with a request id of its own.
 """
 
 from collections.abc import Collection, Iterator
@@ -65,25 +71,28 @@ class Evidence:
         self.topics: dict[Topic, None] = {}
         """All views, in the order of their first arrival."""
         self.versions: set[tuple[RequestId | None, int]] = set()
+        """The topic versions that views have shown, each with the request that the view was for."""
         self.segments: dict[SegmentId, set[Segment]] = {}
+        """Each form in which a view has shown each segment."""
         self.fenced: set[m.Fenced] = set()
         self.inventories: set[m.Inventory] = set()
         self.absent: set[m.Absent] = set()
         self.appended: dict[RequestId, set[SegmentId]] = {}
+        """The segments to which it has sent each batch."""
         self.answered: set[RequestId] = set()
         self.sent: set[m.Send] = set()
 
     def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
         """Return the node as it is, and what the program sends. Raises ClauseError."""
         if isinstance(event, Delivery):
-            self._note(event.message)
+            self._note_received(event.message)
         passed = []
         for send in self.exchange(event):
             if send not in self.sent:
                 for flaw in self._flaws(node, send):
                     self.forbid(event, send, flaw)
             elif isinstance(send.message, m.Response):
-                continue  # An answer is judged when it first leaves.
+                continue  # An answer is checked when it first leaves.
             self._note_sent(send)
             passed.append(send)
         return node, tuple(passed)
@@ -94,7 +103,8 @@ class Evidence:
         shown = f"forbidden: {envelope_text(self.name, *send)}"
         raise ClauseError(flaw.clauses, harm, [shown, *details])
 
-    def _note(self, message: m.Message) -> None:
+    def _note_received(self, message: m.Message) -> None:
+        """Keep a received message as evidence, if it can justify a later one."""
         match message:
             case m.Request(request, operation):
                 self.operations[request] = operation
@@ -116,6 +126,7 @@ class Evidence:
                 return
 
     def _note_sent(self, send: m.Send) -> None:
+        """Remember a sent message, and with it where a batch went or that a request is answered."""
         self.sent.add(send)
         if isinstance(send.message, m.Append):
             self.appended.setdefault(send.message.request, set()).add(send.message.segment.id)
@@ -140,7 +151,9 @@ class Evidence:
         if isinstance(added, m.AddVnode) and added.vnode not in node.settings.tokens:
             yield Flaw("TGT-36", "adds a vnode that has no token")
         yield from self._flaws_in_closing(node.settings, message)
-        yield from self._flaws_in_a_job(send) if is_frontend else self._flaws_in_upkeep(send)
+        yield from (
+            self._flaws_of_frontend(send) if is_frontend else self._flaws_of_coordinator(send)
+        )
 
     def _operation_of(self, request: RequestId) -> m.Operation | None:
         """Return the operation of a request, or the whole batch of a part."""
@@ -148,12 +161,13 @@ class Evidence:
         return self.operations.get(request, whole if isinstance(whole, m.Produce) else None)
 
     def _flaws_in_closing(self, settings: Settings, message: m.Message) -> Iterator[Flaw]:
+        """Yield the flaws of a seal or of a request to copy records, which both roles may send."""
         match message:
             case m.RecordSeal(_, segment_id, end, size):
                 disks = {
-                    each.disk
-                    for each in self.fenced
-                    if (each.segment_id, each.end, each.size) == (segment_id, end, size)
+                    reply.disk
+                    for reply in self.fenced
+                    if (reply.segment_id, reply.end, reply.size) == (segment_id, end, size)
                 }
                 if 2 * len(disks) <= settings.replicas:
                     yield Flaw("TGT-18", "has an end and a size that no majority has reported")
@@ -163,7 +177,8 @@ class Evidence:
             case _:
                 return
 
-    def _flaws_in_a_job(self, send: m.Send) -> Iterator[Flaw]:  # noqa: C901, PLR0912 - one case for each message
+    def _flaws_of_frontend(self, send: m.Send) -> Iterator[Flaw]:  # noqa: C901, PLR0912 - one case for each message
+        """Yield the flaws of a message that a frontend sends for a client's request."""
         match send.message:
             case m.Response(request) if request in self.answered:
                 yield Flaw("TGT-35", "is a second, different answer to one request")
@@ -173,6 +188,8 @@ class Evidence:
                     yield Flaw("TGT-38", "has other records than its request")
                 if segment.seal is not None or send.to != segment.primary.broker:
                     yield Flaw("TGT-38", "does not go to the primary of an active segment")
+                # A batch may go to another segment only after each earlier one has said that it
+                # lacks the batch. Otherwise it could be stored twice.
                 earlier = self.appended.get(request, set()) - {segment.id}
                 if any(m.Absent(request, each) not in self.absent for each in earlier):
                     yield Flaw("TGT-39", "has a batch that an earlier segment may have")
@@ -199,10 +216,11 @@ class Evidence:
             case _:
                 return
 
-    def _flaws_in_upkeep(self, send: m.Send) -> Iterator[Flaw]:
+    def _flaws_of_coordinator(self, send: m.Send) -> Iterator[Flaw]:
+        """Yield the flaws of an order to expire a segment, or move or remove a copy."""
         match send.message:
             case m.Expire(segment_id):
-                if all(each.seal is None for each in self.segments.get(segment_id, ())):
+                if all(segment.seal is None for segment in self.segments.get(segment_id, ())):
                     yield Flaw("TGT-50", "names a segment that no view showed as sealed")
             case m.MoveReplica() as move if not self._is_copied(move):
                 yield Flaw(
@@ -213,20 +231,28 @@ class Evidence:
                     yield Flaw("TGT-51", "removes a copy that no view showed as expired")
             case m.Remove(segment_id, moves):
                 if not any(
-                    each.moves == moves and all(disk.broker != send.to for disk in each.replicas)
-                    for each in self.segments.get(segment_id, ())
+                    segment.moves == moves
+                    and all(disk.broker != send.to for disk in segment.replicas)
+                    for segment in self.segments.get(segment_id, ())
                 ):
                     yield Flaw("TGT-51", "removes a copy that no view with these moves rules out")
             case _:
                 return
 
     def _is_copied(self, move: m.MoveReplica) -> bool:
+        """Whether the new disk has reported a complete, intact copy that was made for this move."""
         ends = [
-            each.seal.end
-            for each in self.segments.get(move.segment_id, ())
-            if each.seal is not None and each.moves == move.moves and move.old in each.replicas
+            segment.seal.end
+            for segment in self.segments.get(move.segment_id, ())
+            if segment.seal is not None
+            and segment.moves == move.moves
+            and move.old in segment.replicas
         ]
-        reports = [it.copies.get(move.segment_id) for it in self.inventories if it.disk == move.new]
+        reports = [
+            inventory.copies.get(move.segment_id)
+            for inventory in self.inventories
+            if inventory.disk == move.new
+        ]
         return bool(ends) and any(
             report is not None
             and report.status is not m.Status.DAMAGED
@@ -239,6 +265,7 @@ class Evidence:
 def _receivers(
     settings: Settings, brokers: Collection[Address], message: m.Message
 ) -> list[Address]:
+    """Return who may get a message of this kind: its client, any store, or any vnode."""
     if isinstance(message, m.Response):
         return [message.request.client]
     if isinstance(message, m.ToStore):

@@ -1,4 +1,17 @@
-"""The arranged races that only the test of a frontend has, in the order of its clauses."""
+"""The arranged races that only the test of a frontend has, in the order of its rules.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+
+A *head* is a range's active segment. To *close* (or *roll*) it, a node *fences* its copies so that
+they take no more batches, *levels* them by having the missing records (a *tail*) sent to the
+shorter ones, and *seals* the segment at an end that a majority has. A *view* is a topic's metadata,
+as sent by a *vnode* (a shard of the control plane). A *job* is a frontend's work on one request. A
+split divides `ROOT` into the *halves* `LOW` and `HIGH`, whose consumers read that parent first.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -58,7 +71,7 @@ KEEPS_ONE = Policy(retention=RetentionPolicy(max_bytes=ByteSize(Span(0, batch("a
 
 def _first(name: str) -> Selector:
     """Select the first message of a kind on each link."""
-    return lambda each: (each.kind, each.number) == (name, 1)
+    return lambda message: (message.kind, message.number) == (name, 1)
 
 
 # Closing a head: TGT-18 and TGT-19.
@@ -84,11 +97,11 @@ def overtaken_report_of_an_end(stage: Stage) -> None:
     """A copy reports its new end, and then its first report arrives again."""
     primary, _, third, *others = first_replicas(stage)
     stage.begin(batch("a"), "f2", lose=kind("Replicate"))
-    unreached = either(*(kind("Fence", to=each) for each in others))
+    unreached = either(*(kind("Fence", to=broker) for broker in others))
     slow = kind("Tail", to=third)
     stage.begin(m.Roll(ROOT), lose=unreached, hold=slow, repeat=_first("Fenced"))
     stage.is_cut = kind("SendTail")
-    stage.release(lambda each: each.kind == "Fenced" and each.sender != primary)
+    stage.release(lambda message: message.kind == "Fenced" and message.sender != primary)
     stage.release()
 
 
@@ -192,10 +205,12 @@ def one_refusal_after_the_other(stage: Stage) -> None:
     stage.produce("a", "f2")
     stage.begin(batch("b"), hold=kind("Append"))
     for _ in range(3):
-        stage.held -= {each for each in stage.held if each.kind == "Append"}
+        # Let f1's batch reach the full segment. Then delay its request for the next segment until
+        # f2 has filled that one too.
+        stage.held -= {message for message in stage.held if message.kind == "Append"}
         stage.deliver(hold=kind("OpenSegment"), repeat=kind(None, to="f1"))
         stage.produce("c", "f2")
-        stage.held -= {each for each in stage.held if each.kind == "OpenSegment"}
+        stage.held -= {message for message in stage.held if message.kind == "OpenSegment"}
         stage.deliver(hold=kind("Append"))
     stage.release()
 
@@ -225,6 +240,7 @@ def stores_that_never_answer(stage: Stage) -> None:
 
 
 def _read_both_halves(stage: Stage) -> None:
+    """Consume each half from its start, from its parent's offset 0, and from its own offset 0."""
     for half in (LOW, HIGH):
         for cursor in (START, Cursor(0, Offset(0)), Cursor(1, Offset(0))):
             stage.ask(m.Consume(half, cursor, 1))
@@ -296,6 +312,7 @@ def pages_with_both_halves(stage: Stage) -> None:
 
 
 def _merge_and_leave_both_heads(stage: Stage) -> None:
+    """Split, write to both halves, and merge them. The fences are lost, so both heads stay open."""
     stage.ask(SplitRange(ROOT))
     stage.produce("a", key=LOW_KEY)
     stage.produce("b", key=HIGH_KEY)
@@ -318,7 +335,7 @@ def unfinished_merge(stage: Stage) -> None:
     """Two ranges are merged, and both their heads are open when clients use the new range."""
     _merge_and_leave_both_heads(stage)
     operations: tuple[m.Operation, ...] = (
-        *(m.Consume(each, Cursor(1, Offset(1)), 10) for each in (MERGED, LOW)),
+        *(m.Consume(range_id, Cursor(1, Offset(1)), 10) for range_id in (MERGED, LOW)),
         *(batch("c", LOW_KEY), BIND, m.Roll(LOW), m.Describe(TOPIC)),
     )
     for operation in operations:

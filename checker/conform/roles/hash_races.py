@@ -2,6 +2,9 @@
 
 A message shows only which range or vnode a hash has chosen. So each key and name here belongs to
 a narrow one, which a wrong hash is unlikely to hit.
+
+For example, the topic is split until one range has a sixteenth of the keyspace, and keys of many
+lengths are found that hash into it. A wrong hash sends each of them elsewhere 15 times out of 16.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -41,21 +44,24 @@ def _part_of(key: bytes | None, bits: int) -> int:
     return position_of(key, 1 << bits) >> (bits - NARROW_BITS)
 
 
-def _first(spell: Callable[[bytes], bytes], fits: Callable[[bytes], bool]) -> bytes:
-    """Return the first key or name that fits, of those that are spelled from arbitrary bytes."""
+def _find_key(spell: Callable[[bytes], bytes], fits: Callable[[bytes], bool]) -> bytes:
+    """Return the first key or name that `fits`, of those that `spell` makes from noise."""
     noise = (shake_128(b"%d" % number).digest(300) for number in count())
     return next(filter(fits, map(spell, noise)))
 
 
 def _binary(length: int, noise: bytes) -> bytes:
+    """Make a binary key of this length from arbitrary bytes."""
     return noise[:length]
 
 
 def _ascii(length: int, noise: bytes) -> bytes:
+    """Make an ASCII key or name of this length from arbitrary bytes."""
     return noise.hex()[:length].encode()
 
 
 def _unicode(noise: bytes) -> bytes:
+    """Make a key with characters of two, three and four bytes from arbitrary bytes."""
     return "é€😀".encode() + _ascii(4, noise)
 
 
@@ -64,16 +70,18 @@ def _narrow_ranges(stage: Stage, keys: Iterable[bytes | None], bits: int) -> Non
     halves: dict[RangeId, tuple[RangeId, ...]] = {}
     for key in keys:
         range_id, part = ROOT, _part_of(key, bits)
-        for place in reversed(range(NARROW_BITS)):
+        # Each bit of the part's number, from the highest, chooses the lower or the upper half.
+        for bit in reversed(range(NARROW_BITS)):
             if range_id not in halves:
                 result = stage.ask(SplitRange(range_id))
                 if not isinstance(result, Created):
                     raise StageError("a split is not confirmed")
                 halves[range_id] = result.range_ids
-            range_id = halves[range_id][part >> place & 1]
+            range_id = halves[range_id][part >> bit & 1]
 
 
 def _produce_keys(stage: Stage, keys: Iterable[bytes | None], role: str) -> None:
+    """Produce a record with each key, in such a way that the tested role has to hash the key."""
     for key in keys:
         if role == "vnode":
             # A frontend that has a view finds the range itself, and does not ask the vnode.
@@ -87,7 +95,7 @@ def keys_of_each_kind(role: str, stage: Stage) -> None:
     spellings: list[Callable[[bytes], bytes]] = [_unicode]
     spellings += (partial(_binary, length) for length in (1, *LENGTHS, 300))
     part = _part_of(b"", bits)
-    keys = [_first(each, lambda key: _part_of(key, bits) == part) for each in spellings]
+    keys = [_find_key(each, lambda key: _part_of(key, bits) == part) for each in spellings]
     _narrow_ranges(stage, given, bits)
     _produce_keys(stage, (*given, *keys), role)
 
@@ -109,7 +117,7 @@ def names_of_each_length(role: str, stage: Stage) -> None:
         return FIRST_TOKEN < position_of(name, 1 << RING_BITS) <= LAST_TOKEN
 
     stage.ask(ADD_VNODE)
-    for name in (ANCHOR, *(_first(partial(_ascii, length), is_owned) for length in LENGTHS)):
+    for name in (ANCHOR, *(_find_key(partial(_ascii, length), is_owned) for length in LENGTHS)):
         topic = TopicName(name.decode())
         if role == "coordinator":
             # It routes only orders, so it gets a segment to expire.

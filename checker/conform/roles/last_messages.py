@@ -1,4 +1,8 @@
-"""What the nodes of programs last heard and sent about the subject of a violated invariant."""
+"""What the nodes of programs last heard and sent about the subject of a violated invariant.
+
+A liveness violation has no single wrong step. If a segment is never healed, for example, the report
+shows what the coordinator last knew of that segment, and what it last ordered.
+"""
 
 from collections.abc import Collection, Iterator
 
@@ -36,6 +40,7 @@ def last_messages(player: Player, nodes: Collection[Address], subject: Subject) 
 
 
 def _last_lines(envelopes: list[Envelope], subject: SegmentId | RequestId) -> list[str]:
+    """Describe the last message about the subject for each sender, receiver and kind, in order."""
     last: dict[tuple[Address, Address, str], str] = {}
     for (sender, to, kind, _), message in reversed(envelopes):
         if (sender, to, kind) not in last and (text := _about(message, subject)) is not None:

@@ -1,4 +1,4 @@
-"""What the judges of all roles share: their interface, and the error for a broken clause."""
+"""The interface of a monitor, which checks one node of a user's program, and its error."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ class ProgramNode:
 
 
 class ClauseError(Exception):
-    """Raised when a node's answer is not one that the clauses allow."""
+    """Raised when a node's answer is not one that the rules allow."""
 
     def __init__(self, clauses: str, harm: str, details: Sequence[str] = ()) -> None:
         super().__init__(harm)
@@ -37,4 +37,7 @@ class Monitor(Protocol):
     """Follows one node of the program through a run."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Return the state that the judges see, and what the program sends. Raises ClauseError."""
+        """Pass an event to the program, and check its answer. Raises ClauseError.
+
+        Return the node's state as the invariants should see it, and what the program sends.
+        """

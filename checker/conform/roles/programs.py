@@ -1,4 +1,10 @@
-"""The programs under test: a process and a folder for each node of their roles."""
+"""The programs under test: a process and a folder for each node of their roles.
+
+The harness sends a process one event per line, and gets one line back with the messages that the
+node sends. A node begins with `Init`, which names its folder and clears its memory, and then
+`Start`. So one process can be b1 in one run and b2 in the next. An answer may be *pending* on a
+write to disk, and `Flush` waits for it. A *revision* is a version of the target protocol.
+"""
 
 import shutil
 import time
@@ -98,7 +104,7 @@ def event_text(event: Input) -> str:
 
 @dataclass(slots=True, eq=False)
 class Worker:
-    """The processes, one after the other, that are one node in each run."""
+    """A slot for the process of one node. After a kill, a new process takes the same slot."""
 
     role: str
     name: Address
@@ -143,21 +149,27 @@ class Programs:
     def handshake(self) -> int:
         """Return the programs' revision. Raises ProgramError, RevisionError and StartError."""
         if self.revision is None:
-            layout, named = small_layout(), {}
+            layout = small_layout()
+            revisions = {}
             for name, node in first_nodes(layout).items():
-                if (role := role_of(node)) in self.roles and role not in named:
-                    named[role] = self._start(self._worker_for(name, role), layout.settings)
-            if len(set(named.values())) > 1:
-                said = ", ".join(f"the {role} is of revision {it}" for role, it in named.items())
-                raise RevisionError(f"{said}: a cluster has one revision, so test them apart")
-            self.revision = named[self.roles[0]]
+                if (role := role_of(node)) in self.roles and role not in revisions:
+                    revisions[role] = self._start(self._worker_for(name, role), layout.settings)
+            if len(set(revisions.values())) > 1:
+                reason = ", ".join(
+                    f"the {role} is of revision {revision}" for role, revision in revisions.items()
+                )
+                raise RevisionError(f"{reason}: a cluster has one revision, so test them apart")
+            self.revision = revisions[self.roles[0]]
         return self.revision
 
     def _start(self, worker: Worker, settings: Settings) -> int:
-        """Start a process, and return the revision with which it answers an `Init` of the first."""
+        """Start a process, and return the revision that it declares.
+
+        The first `Init` has the format of revision 1, which every program understands.
+        """
         worker.process = self._starts[worker.role]()
         folder = self._root / "handshake"
-        _empty(folder)
+        _make_empty_folder(folder)
         try:
             answer = self._exchange(worker, Init(worker.role, str(folder), settings, Map()), FIRST)
         except ProgramError as error:
@@ -174,13 +186,15 @@ class Programs:
         return revision
 
     def _worker_for(self, name: Address, role: str) -> Worker:
+        """Return a node's worker. A new node gets an idle worker of its role, or else a new one."""
         if name not in self._nodes:
             busy = self._nodes.values()
             worker = next((it for it in self._workers if it.role == role and it not in busy), None)
             if worker is None:
                 worker = Worker(role, name)
                 self._workers.append(worker)
-            worker.name, self._nodes[name] = name, worker
+            worker.name = name
+            self._nodes[name] = worker
         return self._nodes[name]
 
     @contextmanager
@@ -194,23 +208,29 @@ class Programs:
 
     def begin_run(self) -> None:
         """Forget the nodes and the lines of the last run."""
-        self.lines, self._nodes, self._last_msg_id = [], {}, 0
+        self.lines = []
+        self._nodes = {}
+        self._last_msg_id = 0
 
-    def boot(self, name: Address, first: Node, *, is_blank: bool, is_killed: bool) -> None:
-        """Let a node begin with its folder alone. `first` is its state in a new cluster."""
-        worker = self._worker_for(name, role_of(first))
+    def boot(self, name: Address, initial: Node, *, is_blank: bool, is_killed: bool) -> None:
+        """Send a node `Init`, after which it knows only what its folder holds.
+
+        `initial` is its state in a new cluster. Beforehand, `is_killed` replaces its process, and
+        `is_blank` empties its folder.
+        """
+        worker = self._worker_for(name, role_of(initial))
         if is_killed:
             self.kill(name)
         if worker.process is None:
-            self._start(worker, first.settings)
-        folder = self.folder_of(name, first)
+            self._start(worker, initial.settings)
+        folder = self.folder_of(name, initial)
         if is_blank:
-            _empty(folder)
-        self.step(name, _init(first, folder))
+            _make_empty_folder(folder)
+        self.step(name, _init(initial, folder))
 
-    def folder_of(self, name: Address, first: Node) -> Path:
+    def folder_of(self, name: Address, initial: Node) -> Path:
         """Return the folder of a node."""
-        worker = self._worker_for(name, role_of(first))
+        worker = self._worker_for(name, role_of(initial))
         # A case may give a node any name, so that name is no part of a path.
         return self._root / f"{worker.role}-{self._workers.index(worker) + 1}"
 
@@ -218,17 +238,17 @@ class Programs:
         """End the process of a node without a warning."""
         self._nodes[name].kill()
 
-    def release_folder(self, name: Address, first: Node) -> None:
+    def release_folder(self, name: Address, initial: Node) -> None:
         """Move a node's process to a spare folder, so that the node's own can be replaced.
 
         A storage engine may write or delete files when it closes them, as SQLite does.
         """
-        if self._worker_for(name, role_of(first)).process is None:
+        if self._worker_for(name, role_of(initial)).process is None:
             return
         spare = self._root / f"spare-of-{name}"
         spare.mkdir(exist_ok=True)
         with suppress(ProgramError):  # The process is then gone, which releases the folder too.
-            self.step(name, _init(first, spare))
+            self.step(name, _init(initial, spare))
             self.step(name, Start(0))
 
     def step(self, name: Address, event: Event | Init) -> Sends:
@@ -248,6 +268,7 @@ class Programs:
         return self._exchange(self._nodes[name], event, self.revision)
 
     def _exchange(self, worker: Worker, event: Input, revision: int) -> Answer:
+        """Send one event, and return the answer. If that is invalid, raise ProgramError."""
         assert worker.process is not None
         self._last_msg_id += 1
         line = event_line(worker.name, event, self._last_msg_id, revision)
@@ -258,23 +279,24 @@ class Programs:
             self.lines.append(("<", reply))
             answer = read_answer(reply, worker.name, self._last_msg_id, revision)
             if isinstance(event, Init):
+                # This raises MalformedError if the declared revision is invalid.
                 revision_in(reply)
         except StrayOutputError as error:
-            said = f"{error}; standard output is for answers alone: write logs to standard error"
-            raise _failure(worker, event, error.outcome, said) from None
+            reason = f"{error}; standard output is for answers alone: write logs to standard error"
+            raise _failure(worker, event, error.outcome, reason) from None
         except ChannelError as error:
             raise _failure(worker, event, error.outcome, str(error)) from None
         except MalformedError as error:
-            said = f"gave a malformed answer: {error}"
-            raise _failure(worker, event, "error/protocol", said) from None
+            reason = f"gave a malformed answer: {error}"
+            raise _failure(worker, event, "error/protocol", reason) from None
         if answer.sends and isinstance(event, Init):
-            said = "sent messages: send nothing before Start"
-            raise _failure(worker, event, "error/protocol", said)
+            reason = "sent messages: send nothing before Start"
+            raise _failure(worker, event, "error/protocol", reason)
         if isinstance(event, Flush):
             self.flushes += 1
             if answer.is_pending:
-                said = "still has answers pending: respond to Flush only when all are finished"
-                raise _failure(worker, event, "error/protocol", said)
+                reason = "still has answers pending: respond to Flush only when all are finished"
+                raise _failure(worker, event, "error/protocol", reason)
         return answer
 
     def logs(self) -> dict[Address, bytes]:
@@ -305,21 +327,22 @@ class Programs:
             worker.kill()
 
 
-def _failure(worker: Worker, event: Input, outcome: str, said: str) -> ProgramError:
+def _failure(worker: Worker, event: Input, outcome: str, reason: str) -> ProgramError:
     """End a process that has given no valid answer, and return the error."""
     assert worker.process is not None
     worker.process.end_input()
     worker.process.wait_for_exit(time.monotonic() + FAILED_EXIT_SECONDS)
     worker.kill()
-    text = f"at {event_text(event)}, the {worker.role} {worker.name} {said}"
+    text = f"at {event_text(event)}, the {worker.role} {worker.name} {reason}"
     return ProgramError(outcome, text, worker.log, worker.role)
 
 
-def _init(first: Node, folder: Path) -> Init:
-    entries = first.entries if isinstance(first, Vnode) else Map()
-    return Init(role_of(first), str(folder), first.settings, entries)
+def _init(initial: Node, folder: Path) -> Init:
+    """Return the `Init` event for a node with this initial state and folder."""
+    entries = initial.entries if isinstance(initial, Vnode) else Map()
+    return Init(role_of(initial), str(folder), initial.settings, entries)
 
 
-def _empty(folder: Path) -> None:
+def _make_empty_folder(folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(exist_ok=True)

@@ -1,4 +1,16 @@
-"""The arranged races of a role's test: those that show the seeded defects, and some more."""
+"""The arranged races of a role's test: those that show the seeded defects, and some more.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+
+A *head* is a range's active segment. To *close* (or *roll*) it, a node *fences* its copies so that
+they take no more batches, *levels* them by having the missing records (a *tail*) sent to the
+shorter ones, and *seals* the segment at an end that a majority has. A *handover* moves topics to a
+new vnode (a shard of the control plane).
+"""
 
 from collections.abc import Mapping
 
@@ -64,7 +76,7 @@ def every_operation(stage: Stage) -> None:
     other, group = TopicName("u"), Group("g")
     records = (Record(None, b"\xff\x00"), Record(None, "é".encode() * 100))
     before_zero = Cursor(0, Offset(-1))
-    wrong: tuple[m.Operation, ...] = (
+    invalid: tuple[m.Operation, ...] = (
         m.Produce(TOPIC, ()),
         m.Produce(TOPIC, (*records, Record(b"k", b"a"))),
         m.Consume(ROOT, before_zero, 1),
@@ -81,7 +93,7 @@ def every_operation(stage: Stage) -> None:
         *(m.Commit(group, missing, Cursor(0, Offset(0))), m.GetCommitted(group, missing)),
         *(MergeRanges(missing, ROOT), MergeRanges(ROOT, missing), MergeRanges(ROOT, ROOT)),
     )
-    life: tuple[m.Operation, ...] = (
+    life_cycle: tuple[m.Operation, ...] = (
         *(m.Produce(TOPIC, records), m.Roll(ROOT), BIND, ADD_VNODE),
         *(arrangements.commit(1), m.GetCommitted(group, ROOT)),
         *(SplitRange(ROOT), SplitRange(ROOT), SplitRange(low), batch("a")),
@@ -91,13 +103,17 @@ def every_operation(stage: Stage) -> None:
         *(DeleteTopic(TOPIC), CreateTopic(TOPIC, 32), m.GetCommitted(group, ROOT)),
     )
     newcomer, first = Disk(Broker("b4"), 0), stage.network.layout.disks[0]
-    of_brokers: tuple[m.Operation, ...] = (
+    membership_changes: tuple[m.Operation, ...] = (
         *(m.CheckHealth(), m.RetireBroker(newcomer.broker), m.RetireBroker(first.broker)),
         *(m.AddBroker(first), m.AddBroker(newcomer), m.AddBroker(newcomer)),
         *(m.AddBroker(newcomer, Map(rack="a")), m.AddBroker(Disk(newcomer.broker, 1))),
         *(m.RetireBroker(newcomer.broker), m.RetireBroker(newcomer.broker), m.AddBroker(newcomer)),
     )
-    for operation in (*wrong, *life, *(of_brokers if stage.network.layout.newcomers else ())):
+    for operation in (
+        *invalid,
+        *life_cycle,
+        *(membership_changes if stage.network.layout.newcomers else ()),
+    ):
         stage.ask(operation)
 
 

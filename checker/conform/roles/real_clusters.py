@@ -1,4 +1,9 @@
-"""Gives the cluster and the requests of a run real values in the place of their short ones."""
+"""Gives the cluster and the requests of a run real values in the place of their short ones.
+
+Short values hide bugs. For example, b1, b2 and b3 become `broker-8`, `broker-9` and `broker-10`,
+and a topic's offsets begin just below 2**32. A `Layout` describes a cluster, and a `Mix` its
+workload.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -65,6 +70,7 @@ class RealContents(Contents):
 
 
 def _attributes(rack: str) -> Attributes:
+    """Return realistic attributes for a broker in the rack with this short name."""
     return Map({"disk": "nvme", "rack": RACKS.get(rack, rack), "rack.row": "1"})
 
 
@@ -73,6 +79,7 @@ def with_real_numbers(dice: Dice, layout: Layout) -> Layout:
     settings, first_id = layout.settings, dice.choice((0, 9, 2**32, 2**62, 2**62))
 
     def limit(given: Any) -> Any:  # noqa: ANN401 - of time or of size
+        """Replace "no limit", half of the time, with a limit just above 32 bits."""
         return FAR + dice.randrange(40) if given is None and dice.chance(0.5) else given
 
     def policy(plain: Policy) -> Policy:
@@ -82,6 +89,7 @@ def with_real_numbers(dice: Dice, layout: Layout) -> Layout:
         )
 
     def aged(topic: OldTopic) -> OldTopic:
+        """Usually let a new topic begin at a high offset and a high segment number."""
         if topic.next_offset > 0 or dice.chance(0.2):
             return topic
         return replace(topic, next_offset=draw_number(dice), next_segment=draw_number(dice))
@@ -138,6 +146,7 @@ def with_real_names(dice: Dice, layout: Layout, mix: Mix) -> tuple[Layout, Mix]:
 
 
 def _numbered(pattern: str, names: Iterable[str]) -> Mapping[str, str]:
+    """Map each name to the pattern with a number in it, such as b1 to `broker-8`."""
     return {name: pattern.format(number) for number, name in enumerate(names, FIRST_NUMBER)}
 
 

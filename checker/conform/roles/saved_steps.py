@@ -1,4 +1,8 @@
-"""Tells a mistake in a case from a step that only this program does not lead to."""
+"""Decides why a step of a saved run cannot be played: the file is wrong, or the program differs.
+
+For example, no program can deliver a message to a node that does not exist, so that is an error in
+the file. But a corrected program may no longer send some `Fence`, and its delivery is just skipped.
+"""
 
 from collections.abc import Collection, Mapping
 
@@ -30,25 +34,27 @@ TAKEN: Mapping[str, Collection[str]] = {
 
 
 def check_message_ids(script: Script) -> None:
-    """Raise StepError for a step whose message could be in flight with no program."""
+    """Raise StepError if a step names a message that no program could have in flight."""
     roles = {name: type(it).__name__.lower() for name, it in first_nodes(script.layout).items()}
-    gone: set[MessageId] = set()
+    consumed: set[MessageId] = set()
     for number, step in enumerate(script.steps, 1):
         if isinstance(step, Ask):
             roles.setdefault(step.request.client, CLIENT)
         elif isinstance(step, Serve):
             roles |= dict.fromkeys((*CLIENTS, READER, WRITER), CLIENT)
         elif isinstance(step, Deliver | Drop):
-            takes_it = step in (Deliver(step.id), Drop(step.id))
-            if (flaw := _flaw_of(step.id, roles, gone if takes_it else ())) is not None:
+            # A delivery with `is_repeated` leaves the message in flight.
+            consumes_message = step in (Deliver(step.id), Drop(step.id))
+            if (flaw := _flaw_of(step.id, roles, consumed if consumes_message else ())) is not None:
                 raise StepError(number, f"{message_id_text(step.id)} is never in flight: {flaw}")
-            if takes_it:
-                gone.add(step.id)
+            if consumes_message:
+                consumed.add(step.id)
 
 
 def _flaw_of(
     message: MessageId, roles: Mapping[Address, str], gone: Collection[MessageId]
 ) -> str | None:
+    """Return why a message can never be in flight, or None. Earlier steps consumed those `gone`."""
     for name in (message.sender, message.to):
         if name not in roles:
             return unknown("node or client", name, roles)

@@ -44,15 +44,15 @@ class RoleServer:
         self.revision = revision
         """The revision with which it answers an `Init`."""
         self._own_roles = roles
-        self._spoken = revision
+        self._wire_revision = revision
         self._machine: Machine | None = None
 
     def exchange(self, message: Line) -> Line:
         """Return the answer to a line. Raises MalformedError."""
-        name, event, msg_id = read_event(message, self._spoken)
+        name, event, msg_id = read_event(message, self._wire_revision)
         if isinstance(event, Init):
             if self._own_roles is None:
-                self._spoken = revision_in(message)
+                self._wire_revision = revision_in(message)
             self._load(name, event)
             return init_answer(name, msg_id, self.revision)
         if self._machine is None:
@@ -61,13 +61,16 @@ class RoleServer:
             event.message, RECEIVED[self.role]
         )
         if is_foreign or (isinstance(event, Damage) and self.role != "store"):
+            # An event that is meant for another role is ignored.
             return answer_line(name, (), msg_id)
-        return answer_line(name, self._machine.run([event]), msg_id, self._spoken)
+        return answer_line(name, self._machine.run([event]), msg_id, self._wire_revision)
 
     def _step(self, node: Node, event: Event) -> tuple[Node, Sends]:
-        return (self._own_roles or roles_in(self._spoken)).step(node, event)
+        """Take a step with the given roles, or else with the reference of the current revision."""
+        return (self._own_roles or roles_in(self._wire_revision)).step(node, event)
 
     def _load(self, name: Address, init: Init) -> None:
+        """Forget the current node, and load the one that an `Init` names from its folder."""
         if init.role != self.role:
             raise MalformedError(f"this is a {self.role}, and Init asks for a {init.role}")
         self.kill()

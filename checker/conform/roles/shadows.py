@@ -1,8 +1,15 @@
-"""Judges a store or a vnode by a shadow: the state that the clauses give it after the same events.
+"""Checks a store or a vnode against a *shadow*: the reference's node, which gets the same events.
 
-The clauses leave these two roles few choices, and the shadow adopts each that the program makes.
-So the judges of the promises can read the shadow in the place of the program's own state. After
-each event that may change that state, harmless questions check that the two still agree.
+What the shadow sends is *due*, and the program has to send it too. The rules leave these two roles
+few choices, and the shadow adopts each that the program makes. So the invariants can read the
+shadow in place of the program's hidden state.
+
+After each event that may change that state, read-only questions (*probes*) check that the two still
+agree. For example, a store answers a `Fence` correctly, but does not mark its copy as fenced. The
+probe `ListCopies` shows that at once, even if no later batch arrives.
+
+A *head* is the active segment of a range. A `Span` is a run of records. A primary's `leads` say,
+for each head, up to which offset each follower has confirmed records (`held`) and was `sent` them.
 """
 
 from abc import ABC, abstractmethod
@@ -72,7 +79,7 @@ CLAUSES: Mapping[type, str] = {
     m.Joined: "TGT-33",
     m.Handover: "TGT-34",
 }
-"""The clauses that say what a node does at each kind of event."""
+"""The rules that say what a node does at each kind of event."""
 LATER_CLAUSES: Mapping[type, str] = {
     **CLAUSES,
     m.Holds: "TGT-6, TGT-8",
@@ -100,7 +107,7 @@ def cause_of(event: Event) -> object:
 
 
 class Shadow(ABC, Generic[State]):
-    """Demands the messages that the clauses demand, in any order, and allows repetitions."""
+    """Demands the messages that the rules demand, in any order, and allows repetitions."""
 
     def __init__(self, program: ProgramNode) -> None:
         self.name = program.name
@@ -115,21 +122,21 @@ class Shadow(ABC, Generic[State]):
         sends = self.exchange(event)
         after, due = self.follow(node, event, sends)
         clauses = self.clauses(node, event, due)
-        if details := self._faults(after, due, sends):
+        if details := self._mismatch_lines(after, due, sends):
             details += self.hashes(after, event, due + sends)
             raise self._wrong_answer(clauses, f"at {event_text(event)}", details)
         self.sent.update(sends)
         if not isinstance(cause_of(event), QUESTIONS):
             for question in self.probes(after, event):
-                asked = Delivery(PROBE, question, 0)
-                answers = self.exchange(asked)
-                after, right = self.follow(after, asked, answers)
-                if details := self._faults(after, right, answers):
+                probe = Delivery(PROBE, question, 0)
+                answers = self.exchange(probe)
+                after, due_answers = self.follow(after, probe, answers)
+                if details := self._mismatch_lines(after, due_answers, answers):
                     details += self.hashes(after, event, due)
                     when = f"asked {type(question).__name__} after {event_text(event)}"
                     raise self._wrong_answer(clauses, when, details)
                 self.sent.update(answers)
-        return after, tuple(each for each in sends if each.to != PROBE)
+        return after, tuple(send for send in sends if send.to != PROBE)
 
     def check(self, node: State, event: Event, sends: m.Sends) -> tuple[State, list[str]]:
         """Return the shadow after an event, and what is wrong with the messages of that step."""
@@ -137,27 +144,32 @@ class Shadow(ABC, Generic[State]):
             after, due = self.follow(node, event, sends)
         except ClauseError as error:
             return node, [f"{error} ({error.clauses})"]
-        details = self._faults(after, due, sends)
+        details = self._mismatch_lines(after, due, sends)
         self.sent.update(sends)
         return after, details
 
-    def _faults(self, node: State, due: m.Sends, sends: m.Sends) -> list[str]:
+    def _mismatch_lines(self, node: State, due: m.Sends, sends: m.Sends) -> list[str]:
         """Return the lines that show what is wrong with an answer, or none."""
         if sends == due:
             return []
-        missing = [it for it in due if not any(self.does_for(node, each, it) for each in sends)]
-        unasked = [each for each in sends if not any(self.does_for(node, each, it) for it in due)]
+        missing = [
+            wanted for wanted in due if not any(self.does_for(node, send, wanted) for send in sends)
+        ]
+        extra = [
+            send for send in sends if not any(self.does_for(node, send, wanted) for wanted in due)
+        ]
         # The network could have repeated any earlier message, so the node may do so too.
-        wrong = [each for each in unasked if each not in self.sent and not self.may_add(node, each)]
+        wrong = [send for send in extra if send not in self.sent and not self.may_add(node, send)]
         if not missing and not wrong:
             return []
-        return comparison(self.name, sends, missing, wrong, unasked)
+        return comparison(self.name, sends, missing, wrong, extra)
 
     def _wrong_answer(self, clauses: str, when: str, details: Sequence[str]) -> ClauseError:
+        """Return the error for an answer that violates these rules."""
         return ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
 
     def hashes(self, _node: State, _event: Event, _sends: m.Sends) -> Iterator[str]:
-        """Yield a line for each hash that decides between these due and sent messages."""
+        """Yield hints for the report, if a wrong hash could explain a wrong answer. Here, none."""
         yield from ()
 
     @abstractmethod
@@ -166,7 +178,7 @@ class Shadow(ABC, Generic[State]):
 
     @abstractmethod
     def clauses(self, node: State, event: Event, due: m.Sends) -> str:
-        """Name the clauses that decide a step."""
+        """Name the rules that decide a step."""
 
     @abstractmethod
     def probes(self, node: State, event: Event) -> Iterator[m.Message]:
@@ -188,15 +200,17 @@ def comparison(
     wrong: Sequence[m.Send],
     unasked: Sequence[m.Send],
 ) -> list[str]:
-    """Return the lines of a wrong answer, which name each message once.
+    """Return the report's lines for a wrong answer, in which each message appears once.
 
-    An `unasked` message that reads like a missing one is shown by the fields in which it differs.
+    Of the program's `sends`, those in `unasked` were not due, and those in `wrong` are forbidden. A
+    message that resembles a `missing` one is shown with the fields in which it differs.
     """
 
     def text(send: m.Send) -> str:
         return envelope_text(name, *send)
 
-    shown, faults = set(wrong), []
+    shown = set(wrong)
+    lines = []
     forbidden = list(wrong)
     for wanted in missing:
         alike = [
@@ -204,33 +218,36 @@ def comparison(
             for each in unasked
             if each.to == wanted.to and type(each.message) is type(wanted.message)
         ]
+        # The short texts of two messages can be equal, although a field differs.
         if twin := next((each for each in alike if text(each) == text(wanted)), None):
-            faults += [f"wrong:     {text(twin)}", *_wrong_fields(wanted, twin)]
+            lines += [f"wrong:     {text(twin)}", *_wrong_fields(wanted, twin)]
             shown.add(twin)
             forbidden = [each for each in forbidden if each != twin]
             continue
-        faults.append(f"missing:   {text(wanted)}")
+        lines.append(f"missing:   {text(wanted)}")
         if instead := next((each for each in alike if each in forbidden), None):
-            faults += [f"forbidden: {text(instead)}", *_wrong_fields(wanted, instead)]
+            lines += [f"forbidden: {text(instead)}", *_wrong_fields(wanted, instead)]
             forbidden.remove(instead)
-    faults += [f"forbidden: {text(each)}" for each in forbidden]
+    lines += [f"forbidden: {text(each)}" for each in forbidden]
     if not sends:
-        return ["it sends nothing", *faults]
-    return [*(f"it sends:  {text(each)}" for each in sends if each not in shown), *faults]
+        return ["it sends nothing", *lines]
+    return [*(f"it sends:  {text(each)}" for each in sends if each not in shown), *lines]
 
 
 def _wrong_fields(wanted: m.Send, got: m.Send) -> list[str]:
+    """Return a line for each of the first few fields in which two messages differ."""
     places = _differences(body_of(wanted.message), body_of(got.message), "body")
     return [f"  {each}" for each in islice(places, MOST_DIFFERENCES)]
 
 
 def _differences(wanted: Term, got: Term, path: str) -> Iterator[str]:
+    """Compare two JSON values recursively, and yield a line for each path at which they differ."""
     if isinstance(wanted, dict) and isinstance(got, dict) and wanted.keys() == got.keys():
         for key in wanted:
             yield from _differences(wanted[key], got[key], f"{path}.{key}")
     elif isinstance(wanted, list) and isinstance(got, list) and len(wanted) == len(got):
-        for at, pair in enumerate(zip(wanted, got, strict=True)):
-            yield from _differences(*pair, f"{path}[{at}]")
+        for index, pair in enumerate(zip(wanted, got, strict=True)):
+            yield from _differences(*pair, f"{path}[{index}]")
     elif wanted != got:
         texts = [cut_middle(to_json_bytes(it).decode(), LONGEST_VALUE) for it in (got, wanted)]
         yield f"{path} is {texts[0]}, and must be {texts[1]}"
@@ -261,7 +278,7 @@ class StoreShadow(Shadow[Store]):
         return after, due
 
     def clauses(self, node: Store, event: Event, due: m.Sends) -> str:  # noqa: ARG002 - the event decides
-        """Name the clauses that decide a step."""
+        """Name the rules that decide a step."""
         match cause_of(event):
             case Start():
                 return "TGT-1" if node.disk.id == store.BLANK else "TGT-2, TGT-14"
@@ -294,9 +311,11 @@ class StoreShadow(Shadow[Store]):
         """Whether a message is the one that is due, up to the number of its records."""
         match send.message, due.message:
             case m.Served(_, _, span) as got, m.Served(_, _, whole) as wanted if span.records:
+                # A read may return any prefix of the due records that is not empty.
                 shorter = replace(wanted, span=whole.between(whole.start, span.end))
                 return send.to == due.to and got == shorter
             case m.Replicate(segment, span), m.Replicate(wanted_segment, wanted_span):
+                # A primary may replicate more records than are due.
                 is_same = (send.to, segment) == (due.to, wanted_segment)
                 return is_same and span.end >= wanted_span.end and self.may_add(node, send)
             case _:
@@ -318,7 +337,10 @@ class StoreShadow(Shadow[Store]):
 
 
 def _with_records_under_way(node: Store, send: m.Send) -> Store:
-    """Return a primary that need not send the records of a `Replicate` again before a reminder."""
+    """Return the primary's shadow with the records of an extra `Replicate` marked as sent.
+
+    Otherwise the shadow would later require the program to send these records again.
+    """
     assert isinstance(send.message, m.Replicate)
     segment, span = send.message.segment, send.message.span
     lead = node.leads[segment.id]
@@ -332,4 +354,5 @@ def _with_records_under_way(node: Store, send: m.Send) -> Store:
 
 
 def _batch_starts(span: Span) -> set[int | None]:
+    """Return the offsets at which the batches in a span begin."""
     return {span.offset_of(request) for request in span.requests}

@@ -3,6 +3,9 @@
 In an ordinary random run, a late reply mostly finds that its request has ended. Here the replies
 that would end a job are held back, and most others arrive twice. So a job meets replies of other
 segments, sources and rounds, and views in any order.
+
+A *job* is a frontend's work on one request, and a *view* is a topic's metadata. `Fates` choose the
+messages that are delayed (held), lost or duplicated.
 """
 
 from malachi_model.checker.conform.roles.real_clusters import RealContents
@@ -62,20 +65,21 @@ class SlowRequests:
         self.fates = Fates(hold=self._is_held, lose=self._is_lost, repeat=self._is_repeated)
 
     def play(self) -> None:
-        """Play the run. Raises BreachError at its first breach."""
+        """Play the run. Raises BreachError at its first violation."""
         dice, stage = self.dice, self.stage
         for _ in range(dice.randint(2, 6)):
             self._change()
         for _ in range(REQUESTS):
             requests = [
-                stage.begin(self._draw(dice.choice(self.kinds)), SLOW, **self.fates)
+                stage.begin(self._draw_operation(dice.choice(self.kinds)), SLOW, **self.fates)
                 for _ in range(dice.choice((1, 1, 2)))
             ]
             for _ in range(MOST_MOVES):
                 if waiting := [each for each in requests if stage.result(each) is None]:
-                    self._move(waiting)
+                    self._take_random_step(waiting)
 
-    def _move(self, waiting: list[RequestId]) -> None:
+    def _take_random_step(self, waiting: list[RequestId]) -> None:
+        """Change the cluster, let the slow frontend tick, or deliver up to two delayed messages."""
         dice, stage = self.dice, self.stage
         draw = dice.choice(("change", "change", "tick", "tick", "late", "late", "late"))
         if draw == "change":
@@ -90,6 +94,7 @@ class SlowRequests:
                 for each, message in stage.network.in_flight.items()
                 if each in stage.held
             ]
+            # Prefer the messages for a request that is still waiting, and those that name none.
             awaited = [it for it in held if getattr(it[1], "request", waiting[0]) in waiting]
             chosen = awaited if dice.chance(0.9) else held
             for message_id, _ in dice.sample(chosen, min(2, len(chosen))):
@@ -108,21 +113,25 @@ class SlowRequests:
             fates = self.fates.copy()
             if wanted in ("reshape", "topic") and dice.chance(0.5):
                 fates["lose"] = kind("Fence")  # That leaves a retired head.
-            stage.begin(self._draw(wanted), OTHER, **fates)
+            stage.begin(self._draw_operation(wanted), OTHER, **fates)
 
-    def _draw(self, wanted: str) -> Operation:
+    def _draw_operation(self, wanted: str) -> Operation:
+        """Draw an operation of the wanted kind, such as `produce`, for the next new client."""
         request = RequestId(f"p{self.stage.clients + 1}", 1)
         return self.workload.of_kind(wanted, request, TOPIC)
 
-    def _is_held(self, each: MessageId) -> bool:
-        if SLOW not in (each.sender, each.to) or each.kind in ("Request", "Response"):
+    def _is_held(self, message: MessageId) -> bool:
+        """Draw whether to delay a message between the slow frontend and another node."""
+        if SLOW not in (message.sender, message.to) or message.kind in ("Request", "Response"):
             return False
-        return self.dice.chance(0.7 if each.kind in LAST_REPLIES else 0.12)
+        return self.dice.chance(0.7 if message.kind in LAST_REPLIES else 0.12)
 
-    def _is_lost(self, each: MessageId) -> bool:
-        return each.kind in ("Replicate", "Fence") and self.dice.chance(0.12)
+    def _is_lost(self, message: MessageId) -> bool:
+        """Draw whether to lose a message. Only those whose loss makes replicas differ are lost."""
+        return message.kind in ("Replicate", "Fence") and self.dice.chance(0.12)
 
-    def _is_repeated(self, each: MessageId) -> bool:
-        if each.to == SLOW or each.kind == "OpenSegment":
-            return self.dice.chance(0.25 if each.kind in ("Fenced", "Request") else 0.7)
+    def _is_repeated(self, message: MessageId) -> bool:
+        """Draw whether a message arrives again later, as most replies to the slow frontend do."""
+        if message.to == SLOW or message.kind == "OpenSegment":
+            return self.dice.chance(0.25 if message.kind in ("Fenced", "Request") else 0.7)
         return False

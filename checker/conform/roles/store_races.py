@@ -1,4 +1,17 @@
-"""The arranged races that only the test of a store has: large tails, and their reminders."""
+"""The arranged races that only the test of a store has: large tails, and their reminders.
+
+A store that is asked again for a large tail sends only a *reminder*, which has no records. If the
+receiver still lacks them, it replies `Resend`. A *head* is a range's active segment. To *close* (or
+*roll*) it, a node *fences* its copies so that they take no more batches, *levels* them by having
+the missing records (a *tail*) sent to the shorter ones, and *seals* the segment at an end that a
+majority has.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,4 +1,15 @@
-"""Plays judged runs in which programs have some roles, and shrinks a run that fails."""
+"""Plays runs in which users' programs have some roles, and shrinks a run that fails.
+
+A run is a scripted race, a random run, or a saved one. It can fail in three ways:
+
+- A node's monitor sees a wrong answer, such as an acknowledgement without a majority (ClauseError).
+- The cluster violates an invariant, for example by losing a record (BreachError).
+- A process hangs, dies or writes a malformed line (ProgramError).
+
+Most runs end with a phase without faults (`Serve`), in which liveness is checked. A `Layout`
+describes the cluster, and a *revision* is a version of the target protocol. With `kills`, a
+simulated crash really kills the node's process.
+"""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -57,11 +68,11 @@ SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A run that breaks a clause or a promise."""
+    """A run that violates a rule or an invariant."""
 
     run: Run
     rule: str
-    """The clauses, or the invariant with its clause."""
+    """The rules, or the invariant with its rule."""
     harm: str
     details: tuple[str, ...]
     kills: bool
@@ -69,7 +80,7 @@ class Failure:
     logs: Mapping[Address, bytes]
     """The end of each node's standard error, up to the failure."""
     roles: tuple[str, ...]
-    """The role at fault. For a broken promise, that may be any of several: see `blame`."""
+    """The role at fault. For an invariant, that may be any of several: see `blame`."""
     cast: tuple[str, ...]
     """The roles that programs had in the run."""
 
@@ -126,7 +137,10 @@ class Trial:
 
     @contextmanager
     def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
-        """Let a block play until the first failure, and keep that. Raises AbortedRunError."""
+        """Catch a violation in the `with` block, and store it in `failure`.
+
+        `script` returns the steps so far. Raises AbortedRunError if a process breaks down.
+        """
         try:
             yield
         except ClauseError as error:
@@ -137,7 +151,8 @@ class Trial:
             raise AbortedRunError(error, failure) from None
         except BreachError:
             name, harm = player.breaches[0]
-            # A breach of service needs its phase whole: without some deliveries, any role fails.
+            # Keep the liveness phase as one step. If shrinking could drop single deliveries from
+            # it, even a correct program would fail.
             steps = script() if name in SERVICE else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
             if name in SERVICE:
@@ -149,6 +164,7 @@ class Trial:
             self.is_left_out = True
 
     def _failure(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> Failure:
+        """Return a failure with the transcript and the logs. It blames the last role to act."""
         programs = self.cast.programs
         return Failure(
             run,
@@ -195,6 +211,7 @@ def revision_of(programs: Programs) -> int:
 
 
 def _for_programs(layout: Layout, programs: Programs) -> Layout:
+    """Return a cluster without the features that the programs' revision lacks."""
     return for_revision(layout, revision_of(programs))
 
 
@@ -202,6 +219,7 @@ def for_revision(layout: Layout, revision: int) -> Layout:
     """Return a cluster without what a revision lacks."""
     if revision == LATEST:
         return layout
+    # A round trip through that revision's wire format resets the settings that it does not have.
     codec = WIRE_OF[revision].of(Settings)
     settings = codec.decode(codec.encode(layout.settings), "settings")
     newcomers = () if revision == FIRST else layout.newcomers
@@ -211,7 +229,7 @@ def for_revision(layout: Layout, revision: int) -> Layout:
 def play_race(
     race: Arrangement, programs: Programs, *, kills: bool = True, serves: bool = True
 ) -> Trial:
-    """Play an arranged race, and then judge service if it `serves`."""
+    """Play a scripted race. With `serves`, then end the faults and check liveness."""
     layout = _for_programs(race.layout, programs)
     trial = Trial(programs, layout, kills=kills)
     stage = RevisionStage(layout, trial.roles)
@@ -236,7 +254,7 @@ def play_random(seed: int, programs: Programs) -> Trial:
     drawer = drawer_of(dice, stage.player, mix)
     with trial.judging(stage.player, lambda: [*stage.script, *drawer.script]):
         trial.cast.form()
-        with suppress(StageError):  # The phase of service reports nodes that talk for ever.
+        with suppress(StageError):  # The liveness check reports nodes that talk for ever.
             begin_late(dice, stage)
         drawer.play()
     return trial
@@ -264,15 +282,15 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
     Raises StepError for a step that could happen with no program, and RevisionError.
     """
     if (revision := revision_of(programs)) != layout.revision:
-        said = f"the case is of revision {layout.revision}, and the program of revision {revision}"
-        raise RevisionError(f"{said}: save the run again with this program")
+        text = f"the case is of revision {layout.revision}, and the program of revision {revision}"
+        raise RevisionError(f"{text}: save the run again with this program")
     # A case does not say whether its crashes ended the process, and either way can show a fault.
     for kills in (False, True):
         trial = Trial(programs, layout, kills=kills)
         player = Player(layout, trial.roles)
         taken: list[Step] = []
         left_out: list[str] = []
-        unread = ""
+        why_unread = ""
         with trial.judging(player, taken.copy):
             trial.cast.form()
             for number, step in enumerate(steps, 1):
@@ -285,13 +303,13 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
                     continue
                 taken.append(step)
                 if isinstance(step, Serve):
-                    is_due = Service(player, step).play()
-                    unread = "" if is_due else why_not_read(player)
+                    was_liveness_required = Service(player, step).play()
+                    why_unread = "" if was_liveness_required else why_not_read(player)
                 else:
                     player.do(step)
         if trial.failure is not None:
             return trial
-    trial.doubt = trial.doubt or unread
+    trial.doubt = trial.doubt or why_unread
     if left_out:
         count = f"{len(left_out)} of its {len(steps)} steps"
         trial.remark = f"{count} could not happen, first {left_out[0]}"
@@ -299,7 +317,10 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
 
 
 def blame(failure: Failure, play: Play, programs: Programs) -> Failure:
-    """Return the failure of a program that fails the run alone too, or else the joint one."""
+    """Find out which of several programs is at fault, by replaying the run with each one alone.
+
+    Return the failure of the first that fails among the reference's nodes, or else the original.
+    """
     if len(failure.roles) == 1:
         return failure
     plays: tuple[Play, Play] = (partial(_replay, failure, failure.run.lines()), play)
@@ -316,6 +337,7 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
     deadline = time.monotonic() + SHRINKING_SECONDS
 
     def attempt(fewer: Sequence[Line]) -> list[Line] | None:
+        """Replay fewer steps. If they fail alike, keep that failure and return its steps."""
         nonlocal failure
         found = _replay(failure, fewer, programs).failure
         if (
@@ -328,6 +350,7 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
         return None
 
     def attempt_variant(variant: Variant) -> Run | None:
+        """Replay with a simpler cluster or values. If that fails alike, keep and return the run."""
         nonlocal failure
         found = _play_in(failure, variant.layout, variant.take, programs).failure
         if found and (found.rule, found.roles) == (failure.rule, failure.roles):
@@ -347,7 +370,7 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
 
 
 def _replay(failure: Failure, lines: Sequence[Line], programs: Programs) -> Trial:
-    """Play those of some lines that can happen, in the cluster of a failure."""
+    """Replay some steps of a failing run in its cluster, and skip those that are impossible."""
     layout = failure.run.player.network.layout
     return _play_in(
         failure, layout, lambda player, kept: take_loosely(player, lines, kept), programs

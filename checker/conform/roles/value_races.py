@@ -1,4 +1,14 @@
-"""The arranged runs with real values: records, names, and numbers that pass an edge."""
+"""Scripted races with realistic values: binary records, confusable names and large numbers.
+
+An *edge* is here a number at which a careless program breaks: for example, 10 sorts before 9 as
+text, and 2**31 does not fit a signed 32-bit integer.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -78,7 +88,7 @@ def real_records(stage: Stage) -> None:
 @arranged(segment_max_bytes=2**32 + 1)
 def long_batch(stage: Stage) -> None:
     """A batch has hundreds of records, and arrives again after the next one."""
-    records = tuple(Record(b"k", b"%d" % place) for place in range(2**8 + 1))
+    records = tuple(Record(b"k", b"%d" % index) for index in range(2**8 + 1))
     stage.ask(m.Produce(TOPIC, records), repeat=kind("Append"))
     stage.produce("b")
     stage.release()
@@ -122,11 +132,11 @@ def real_names_of_clients(stage: Stage) -> None:
     """Clients, groups and policies have real names, and requests arrive again after a restart."""
     requests = [RequestId(name, 0) for name in real_values.NAMES]
     requests += [RequestId("app", 11), RequestId("app1", 1)]
-    for place, (name, number) in enumerate(requests):
+    for index, (name, number) in enumerate(requests):
         operations: tuple[m.Operation, ...] = (
             batch("a"),
             BindTopicPolicy(TOPIC, PolicyName(name)),
-            m.Commit(Group(name), ROOT, Cursor(0, Offset(place))),
+            m.Commit(Group(name), ROOT, Cursor(0, Offset(index))),
         )
         for more, operation in enumerate(operations):
             stage.do(Ask(RequestId(name, number + more), "f1", operation))
@@ -256,6 +266,7 @@ def _across(edge: int, stage: Stage) -> None:
 
 
 def _at_an_edge(edge: int) -> Arrangement:
+    """Return the race `_across` for a topic whose offsets and ids start just below `edge`."""
     topic = OldTopic(TOPIC, next_offset=edge - 2, next_segment=edge - 1)
     return Arrangement(replace(small_layout(), topics=(topic,)), partial(_across, edge))
 

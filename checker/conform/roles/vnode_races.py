@@ -1,4 +1,13 @@
-"""The arranged races that only the test of a vnode has: policies, racks, and what it keeps."""
+"""The arranged races that only the test of a vnode has: policies, racks, and what it keeps.
+
+A *vnode* is a shard of the control plane. A *head* is the active segment of a range.
+
+A race is a script for a `Stage`: a simulated cluster with frontends (f1, f2), stores (b1, ...),
+vnodes (v1, ...) and a coordinator (c1). It asserts nothing itself, because each step is checked.
+`begin` starts a request, `ask` also waits for its answer, and `coordinate` runs the coordinator.
+Messages arrive unless they are selected: `lose` drops them, `hold` delays them until `release`,
+`repeat` keeps a duplicate until then, and `is_cut` drops them from now on.
+"""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,15 @@
-"""The shadow of a vnode, which adopts the brokers and the numbers that the program chooses."""
+"""Checks a vnode (a shard of the control plane) against the reference, which is its *shadow*.
+
+The shadow gets the same events, and what it sends is *due*. The hard part is a new *head* (active
+segment), for which a program may choose other brokers. A vnode first makes a numbered *proposal*,
+and sends `Probe` to the chosen disks. It opens the head once a majority has answered `Present`.
+
+For example, the reference would choose b1, b2 and b3, and the program probes b1, b2 and b4. If b4
+is as good as b3 by the rules of placement, the shadow adopts that choice, and goes on from there.
+
+A *view* is a topic's metadata, and a *brief* one omits segments. A broker is *disputed* if only the
+frontend suspects it. `Merit` rates a broker as the next replica, and higher is better.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
@@ -56,22 +67,24 @@ class VnodeShadow(Shadow[Vnode]):
     def follow(self, node: Vnode, event: Any, sends: m.Sends) -> tuple[Vnode, m.Sends]:  # noqa: ANN401 - of this role
         """Take the reference's step, but give a new head the brokers that the program chose."""
         after, due = self.reference.vnode(node, event)
-        asked = cause_of(event)
-        if isinstance(asked, m.OpenSegment):
-            self.opening = asked
-        if isinstance(asked, m.OpenSegment) and after.entries is not node.entries:
+        received = cause_of(event)
+        if isinstance(received, m.OpenSegment):
+            self.opening = received
+        if isinstance(received, m.OpenSegment) and after.entries is not node.entries:
             # Revision 1 opens a head at once.
-            topic = after.entries[asked.topic].topic
-            range_id = topic.range_for(asked.key)
+            topic = after.entries[received.topic].topic
+            range_id = topic.range_for(received.key)
             assert range_id is not None
             head = topic.logs[range_id].segments[-1]
-            chosen = _shown(head.id, sends) or head
-            self._check_placement(node, chosen, Suspicion(asked.suspects, None))
+            chosen = _segment_in_views(head.id, sends) or head
+            self._check_placement(node, chosen, Suspicion(received.suspects, None))
             return _with_replicas(after, due, chosen)
+        # Has this step made a new proposal?
         for range_id, proposal in after.proposals.items():
             if range_id not in node.proposals:
                 return self._follow_proposal(node, after, proposal, sends) or (after, due)
-        if isinstance(asked, m.Present):
+        if isinstance(received, m.Present):
+            # Has this reply completed a majority, which ends the proposal?
             for range_id, proposal in node.proposals.items():
                 if range_id not in after.proposals:
                     return self._follow_opening(node, proposal, event.now, sends)
@@ -105,9 +118,9 @@ class VnodeShadow(Shadow[Vnode]):
     ) -> tuple[Vnode, m.Sends]:
         """Open or drop a head that a majority has confirmed, as a vnode with any ranking may."""
         head = proposal.head
-        shown = _shown(head.id, sends)
-        settings, policy = placed_by = _placed_by(node, head.id)
-        has_changed = placed_by != _placed_by(self.proposed_at[proposal.number], head.id)
+        shown = _segment_in_views(head.id, sends)
+        settings, policy = placed_by = _placement_inputs(node, head.id)
+        has_changed = placed_by != _placement_inputs(self.proposed_at[proposal.number], head.id)
         # The reference opens a head only on its own choice. After a change of the brokers or of the
         # policy, only the program knows whether its choice is still the same.
         suspicion = self._suspicion_of(proposal)
@@ -115,6 +128,7 @@ class VnodeShadow(Shadow[Vnode]):
         choose_brokers = module_in(self.revision, placement).choose_brokers
         brokers = choose_brokers(settings, policy, head.id, *avoided)
         if not isinstance(brokers, tuple) or (shown is None and has_changed):
+            # With no replicas, the proposal matches no choice, so the reference does not open it.
             brokers = ()
         own = replace(head, replicas=tuple(node.disks[broker] for broker in brokers))
         open_head = module_in(self.revision, vnode).open_head
@@ -127,9 +141,11 @@ class VnodeShadow(Shadow[Vnode]):
         return _with_replicas(after, due, head)
 
     def _suspicion_of(self, proposal: Proposal) -> Suspicion:
+        """Return the brokers that were to be avoided when a proposal was made."""
         return Suspicion(proposal.suspects, proposal.disputed if self.has_disputes else None)
 
     def _check_placement(self, node: Vnode, head: Segment, suspicion: Suspicion) -> None:
+        """Raise ClauseError if a new segment's replicas violate the rules of placement."""
         if (flaw := _flaw_in_placement(node, head, suspicion)) is not None:
             harm = f"{self.name} gives {segment_name(head.id)} {flaw}"
             raise ClauseError("TGT-23", harm, [f"it lists {segment_text(head)}"])
@@ -149,7 +165,7 @@ class VnodeShadow(Shadow[Vnode]):
                 return False
 
     def clauses(self, node: Vnode, event: Event, due: m.Sends) -> str:  # noqa: PLR0911 - one case for each event
-        """Name the clauses that decide a step."""
+        """Name the rules that decide a step."""
         match cause_of(event):
             case Start():
                 return "the durable fields of a vnode"
@@ -169,7 +185,10 @@ class VnodeShadow(Shadow[Vnode]):
                 return self.clauses_at[type(cause)]
 
     def probes(self, node: Vnode, event: Event) -> Iterator[m.Message]:
-        """Ask for all topics, and for the positions if the event may have touched them."""
+        """Yield the read-only questions that show the vnode's state after an event.
+
+        They ask for all topics, and for the committed positions if the event may have changed them.
+        """
         if isinstance(event, Tick) or (node.proposals and isinstance(cause_of(event), OPENING)):
             return
         for name in sorted(node.entries):
@@ -196,13 +215,13 @@ class VnodeShadow(Shadow[Vnode]):
 
     def hashes(self, node: Vnode, event: Event, sends: m.Sends) -> Iterator[str]:
         """Yield the position of the key of a new head, or of the names whose owner is at issue."""
-        asked = cause_of(event)
-        if isinstance(asked, m.Forward) and isinstance(asked.operation, m.AddVnode):
+        received = cause_of(event)
+        if isinstance(received, m.Forward) and isinstance(received.operation, m.AddVnode):
             moved = {name for _, it in sends if isinstance(it, m.Handover) for name in it.entries}
             yield from name_positions(node.settings, node.ring, sorted({*moved, *node.entries}))
-        elif isinstance(asked, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
-            yield from name_positions(node.settings, node.ring, [subject_of(asked)])
-        elif isinstance(asked, OPENING) and self.opening and self.opening.topic in node.entries:
+        elif isinstance(received, m.Routed) and any(isinstance(it, m.Moved) for _, it in sends):
+            yield from name_positions(node.settings, node.ring, [subject_of(received)])
+        elif isinstance(received, OPENING) and self.opening and self.opening.topic in node.entries:
             yield from key_position(node.entries[self.opening.topic].topic, self.opening.key)
 
     def may_add(self, node: Vnode, send: m.Send) -> bool:
@@ -211,11 +230,13 @@ class VnodeShadow(Shadow[Vnode]):
 
 
 def _by_range(segments: Sequence[Segment]) -> list[Segment]:
+    """Sort segments by range, and keep their order within each range."""
     return sorted(segments, key=lambda segment: segment.id.range_id)
 
 
 def _is_between(brief: Topic, shown: Topic, whole: Topic) -> bool:
     """[TGT-57] Whether a view has the segments of a brief one, and any others of the topic."""
+    # Build the right view with the segments that are required or shown, and compare with that.
     logs = {}
     for range_id, log in whole.logs.items():
         wanted = {*brief.logs[range_id].segments, *shown.logs.get(range_id, Log()).segments}
@@ -224,7 +245,7 @@ def _is_between(brief: Topic, shown: Topic, whole: Topic) -> bool:
     return shown == replace(whole, logs=whole.logs.update(logs))
 
 
-def _shown(segment_id: SegmentId, sends: m.Sends) -> Segment | None:
+def _segment_in_views(segment_id: SegmentId, sends: m.Sends) -> Segment | None:
     """Return a segment as a view among some messages shows it."""
     shown = (it.topic.segment(segment_id) for _, it in sends if isinstance(it, m.View))
     return next(filter(None, shown), None)
@@ -235,6 +256,7 @@ def _with_replicas(node: Vnode, due: m.Sends, head: Segment) -> tuple[Vnode, m.S
     range_id = head.id.range_id
 
     def placed(topic: Topic) -> Topic:
+        """Return the topic with the chosen replicas in the range's last segment."""
         log = topic.logs[range_id]
         segments = (*log.segments[:-1], replace(log.segments[-1], replicas=head.replicas))
         return replace(topic, logs=topic.logs.set(range_id, replace(log, segments=segments)))
@@ -247,7 +269,7 @@ def _with_replicas(node: Vnode, due: m.Sends, head: Segment) -> tuple[Vnode, m.S
     )
 
 
-def _placed_by(node: Vnode, segment_id: SegmentId) -> tuple[Settings, Policy]:
+def _placement_inputs(node: Vnode, segment_id: SegmentId) -> tuple[Settings, Policy]:
     """Return the brokers in service, as settings, and the policy of a segment's topic."""
     settings, name = node.membership.applied_to(node.settings), segment_id.range_id.topic
     return settings, settings.policy_of(node.entries.get(name, m.Entry(Topic(name))).topic)
@@ -261,7 +283,7 @@ def _merits(
     node: Vnode, segment_id: SegmentId, earlier: Sequence[Disk], suspicion: Suspicion
 ) -> dict[Disk, Merit]:
     """Return the disks that can be the next replica, each with what speaks for it."""
-    settings, policy = _placed_by(node, segment_id)
+    settings, policy = _placement_inputs(node, segment_id)
     if suspicion.disputed is None:
         policy = replace(policy, min_domains=None)
     taken = [disk.broker for disk in earlier]
@@ -276,6 +298,7 @@ def _merits(
 def _best_first(
     node: Vnode, segment_id: SegmentId, disks: Collection[Disk], suspicion: Suspicion
 ) -> tuple[Disk, ...]:
+    """Order the chosen disks as placement would: each is the best one after those before it."""
     ordered: list[Disk] = []
     while left := [disk for disk in disks if disk not in ordered]:
         merits = _merits(node, segment_id, ordered, suspicion)
@@ -284,17 +307,17 @@ def _best_first(
 
 
 def _flaw_in_placement(node: Vnode, head: Segment, suspicion: Suspicion) -> str | None:
-    """Say which preference of TGT-23 a choice of disks ignores. The ranking is no demand."""
+    """Return which preference of TGT-23 a replica set ignores, or None. Ties may go either way."""
     count = len({disk.broker for disk in head.replicas})
     if not count == len(head.replicas) == node.settings.replicas:
         return f"{count} different brokers, and not {node.settings.replicas}"
-    for place, disk in enumerate(head.replicas):
-        merits = _merits(node, head.id, head.replicas[:place], suspicion)
+    for index, disk in enumerate(head.replicas):
+        merits = _merits(node, head.id, head.replicas[:index], suspicion)
         if disk not in merits:
             return "a disk that is not the last known one of a broker that is not retired"
         best = max(merits, key=merits.__getitem__)
         if merits[best] > merits[disk]:
             ratings = zip(REASONS, merits[best], merits[disk], strict=True)
-            reason = next(said for said, better, worse in ratings if better > worse)
-            return f"{disk.broker} as replica {place + 1}, although {best.broker} {reason}"
+            reason = next(text for text, better, worse in ratings if better > worse)
+            return f"{disk.broker} as replica {index + 1}, although {best.broker} {reason}"
     return None

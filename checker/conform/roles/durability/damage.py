@@ -8,6 +8,10 @@ that its own step leaves.
 The trace also shows which damage a node cannot tell from a torn write, and need not notice: a cut
 of a file that it writes in place, and a flip in what its last step wrote in place to that file. A
 file that got its content under another name cannot be torn.
+
+For example, a log has three records. A flip in the second must be noticed, but a flip in the third
+may pass for a crash during its write. An `Image` maps each path of a folder to (inode, content),
+and `in_turns` merges lists round-robin.
 """
 
 import re
@@ -78,6 +82,7 @@ class FileDamage:
             damaged = content.resized(self.offset)
         else:
             damaged = content.written(self.offset, bytes([content.read(self.offset, 1)[0] ^ 1]))
+        # All hard links to the file show the damage.
         return {name: (inode, damaged) if it[0] == inode else it for name, it in image.items()}
 
     def __str__(self) -> str:
@@ -112,6 +117,7 @@ class WrittenFile:
         return FileDamage(self.path, offset, False, last_step if looks_torn else None, written)
 
     def _write_of(self, offset: int) -> Written | None:
+        """Return the last write that covered this offset, or None."""
         latest_first = reversed(self.writes)
         return next((it for it in latest_first if it.write.offset <= offset < it.write.end), None)
 
@@ -129,27 +135,34 @@ def _fullest_step(recording: Recording) -> int:
     log, or only the latest write, whose damage passes for a torn write.
     """
     history = recording.history
-    ends = {turn.after.step: turn for turn in history.turns}
-    writers: dict[int, set[int]] = defaultdict(set)
-    best, most = history.now.step, 0
+    last_turn_of_step = {turn.after.step: turn for turn in history.turns}
+    writing_steps: dict[int, set[int]] = defaultdict(set)
+    best_step = history.now.step
+    best_fullness = 0
     for _, operation, turn, files in recording.replay():
         step = turn.before.step
         if isinstance(operation, Write):
-            writers[operation.file].add(step)
+            writing_steps[operation.file].add(step)
         elif isinstance(operation, Resize) and not operation.size:
-            writers[operation.file].clear()
+            writing_steps[operation.file].clear()
         # An early folder lacks too many kinds of state, such as tombstones.
         if not isinstance(operation, Answer) or step < len(history.steps) // 2:
             continue
-        if turn is not ends[step] or len(turn.after.states) > 1 or is_large(history.steps[step]):
+        # Only the end of a step counts, and only if the node's state is certain there.
+        if (
+            turn is not last_turn_of_step[step]
+            or len(turn.after.states) > 1
+            or is_large(history.steps[step])
+        ):
             continue
+        # A file scores one for each step that wrote it. The best few files of each kind count.
         of_kinds: dict[str, list[int]] = defaultdict(list)
         for path, (inode, _) in files.image().items():
-            of_kinds[shape_of(path)].append(min(FULL_STEPS, len(writers[inode.number])))
+            of_kinds[shape_of(path)].append(min(FULL_STEPS, len(writing_steps[inode.number])))
         fullness = sum(sum(sorted(steps)[-FULL_FILES:]) for steps in of_kinds.values())
-        if fullness >= most:
-            best, most = step, fullness
-    return best
+        if fullness >= best_fullness:
+            best_step, best_fullness = step, fullness
+    return best_step
 
 
 def choose_damage(recording: Recording, step: int, image: Image, seed: int) -> list[FileDamage]:
@@ -170,35 +183,40 @@ def choose_damage(recording: Recording, step: int, image: Image, seed: int) -> l
     if is_large(recording.history.steps[step]):
         return _large_flips(files, step)
 
+    # Collect the candidates. Flips are grouped by kind of file and of place, with a list per file.
     flips: dict[tuple[str, str], list[list[FileDamage]]] = defaultdict(list)
     cuts: list[list[FileDamage]] = []
     for file in files:
         kind = shape_of(file.path)
-        for place, offsets in _places(file.data, file.writes, dice):
+        for place, offsets in _flip_candidates(file.data, file.writes, dice):
             found = [file.flip(offset) for offset in offsets if offset < file.size]
             torn = [it for it in found if it.undone_step is not None]
             # In a file that each step rewrites, every flip looks torn.
             flips[kind, place].append([it for it in found if it.undone_step is None] or torn)
             flips[kind, "end"].append(torn[:1])
-        cuts.append([file.cut(it) for it in dict.fromkeys(_lengths(file.data, file.writes))])
+        cuts.append([file.cut(it) for it in dict.fromkeys(_cut_lengths(file.data, file.writes))])
 
-    most = recording.history.workload.damages
-    chosen = in_turns((dice.sample(each, len(each)) for each in cuts), most // CUT_SHARE)
+    budget = recording.history.workload.damages
+    chosen_cuts = in_turns((dice.sample(each, len(each)) for each in cuts), budget // CUT_SHARE)
     # The sample may end within the first round, which has to reach all kinds and ages of files.
     by_kind: dict[str, list[list[FileDamage]]] = defaultdict(list)
     for (kind, _), of_files in flips.items():
         by_kind[kind].append(in_turns(dice.sample(of_files, len(of_files))))
     groups = in_turns(by_kind.values())
     # A test may end before this list does, so the cuts are spread over it.
-    others = list(dict.fromkeys(in_turns(groups)))[: most - len(chosen)]
-    return in_turns([*(others[at :: CUT_SHARE - 1] for at in range(CUT_SHARE - 1)), chosen])
+    chosen_flips = list(dict.fromkeys(in_turns(groups)))[: budget - len(chosen_cuts)]
+    return in_turns(
+        [*(chosen_flips[at :: CUT_SHARE - 1] for at in range(CUT_SHARE - 1)), chosen_cuts]
+    )
 
 
-def _places(
+def _flip_candidates(
     data: bytes, writes: Sequence[Written], dice: Random
 ) -> Iterator[tuple[str, list[int]]]:
-    """Yield the offsets that may be flipped in a file, by the kind of place."""
-    values, at = [], data.find(MARK)
+    """Yield groups of offsets at which to flip a bit, each with a name such as `trailer`."""
+    # Each record's value begins with `MARK`.
+    values = []
+    at = data.find(MARK)
     while at >= 0:
         values.append(at + len(MARK) + 1)
         at = data.find(MARK, at + 1)
@@ -208,19 +226,27 @@ def _places(
     for number in NUMBER.finditer(data, 0, FIELD_SEARCH_BYTES):
         context = data[max(0, number.start() - NUMBER_CONTEXT) : number.start()]
         numbers[DIGIT.sub(b"", context)].append(number.end() - 1)
-    first_numbers, *more_numbers = _dealt("number", numbers.values(), NUMBER_PLACES, dice)
+    first_numbers, *more_numbers = _spread_over_groups(
+        "number", numbers.values(), NUMBER_PLACES, dice
+    )
     yield first_numbers
 
-    some = [each.write for each in dice.sample(writes, min(len(writes), SAMPLED_WRITES))]
+    sampled_writes = [each.write for each in dice.sample(writes, min(len(writes), SAMPLED_WRITES))]
     for start in range(0, HEADER_BYTES, WORD):
         places = [start + at for at in dice.sample(range(WORD), WORD)]
-        yield f"header {start}", [it.offset + at for it in some for at in _zeros_first(it, places)]
-    yield "trailer", [it.end - back for it in some for back in (1, 2) if back <= len(it.data)]
+        yield (
+            f"header {start}",
+            [it.offset + at for it in sampled_writes for at in _zeros_first(it, places)],
+        )
+    yield (
+        "trailer",
+        [it.end - back for it in sampled_writes for back in (1, 2) if back <= len(it.data)],
+    )
 
     fields: dict[bytes, list[int]] = defaultdict(list)
     for field in FIELD.finditer(data, 0, FIELD_SEARCH_BYTES):
         fields[field[1]].append(field.end() - 1)
-    yield from _dealt("field", fields.values(), FIELD_PLACES, dice)
+    yield from _spread_over_groups("field", fields.values(), FIELD_PLACES, dice)
     yield from more_numbers
 
     size = len(data)
@@ -231,10 +257,13 @@ def _places(
     yield "digit", [it for it in used if data[it : it + 1].isdigit()][:RANDOM_BYTES]
 
 
-def _dealt(
+def _spread_over_groups(
     name: str, kinds: Iterable[Sequence[int]], places: int, dice: Random
 ) -> list[tuple[str, list[int]]]:
-    """Deal one offset of each kind to several places, so that they get several turns."""
+    """Pick one offset of each kind, and divide these among `places` named groups.
+
+    Groups are sampled round-robin, so more groups get a larger share of the sample.
+    """
     one_of_each = [dice.choice(offsets) for offsets in kinds]
     dice.shuffle(one_of_each)
     return [(f"{name} {place}", one_of_each[place::places]) for place in range(places)]
@@ -250,13 +279,16 @@ def _large_flips(files: Sequence[WrittenFile], step: int) -> list[FileDamage]:
     ]
     if not spans:
         return []
+    # Treat the written spans as one sequence of bytes, and find each share of its length.
     ends = list(accumulate(len(span) for _, span in spans))
     flips = []
     for share in LARGE_SHARES:
         wanted = int(share * ends[-1])
         index = bisect_right(ends, wanted)
         file, span = spans[index]
+        # This index is negative, and counts back from the span's end.
         offset = span[wanted - ends[index]]
+        # Prefer a digit, whose flip leaves a text well-formed.
         digit = DIGIT.search(file.data, offset, span.stop)
         flips.append(file.flip(offset if digit is None else digit.start()))
     return flips
@@ -270,7 +302,7 @@ def _zeros_first(write: Write, places: Sequence[int]) -> list[int]:
     return sorted((at for at in places if at < len(write.data)), key=lambda at: write.data[at] != 0)
 
 
-def _lengths(data: bytes, writes: Sequence[Written]) -> Iterator[int]:
+def _cut_lengths(data: bytes, writes: Sequence[Written]) -> Iterator[int]:
     """Yield the lengths to which a file may be cut. Some of them end a record or a line."""
     size = len(data)
     yield from (0, size // 2, size - 1)

@@ -3,6 +3,17 @@
 A program of revision 1 or 2 was never told to sync or to use checksums. For it, a loss of data in a
 power loss or through damage is a warning. It always had to write before it answers, so a loss in a
 kill is a failure in every revision.
+
+Each run gives one node a *workload* (a fixed series of events), and restarts it after a fault:
+
+- `power-loss` computes, from a *recording* of its system calls, the folders that a crash can leave.
+- `damaged-files` flips a bit in such a folder (an `Image`), or cuts a file.
+- `kill-after-answers` really kills the process, and so needs no recording.
+
+A *promise* is an answer that reveals a new state, which no crash may undo afterwards. For example,
+a store that confirms a batch before its sync survives each kill, but fails a power loss just after
+that answer. A `Moment` has the states that a crash may leave. UnseenError means that the trace may
+be incomplete.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -143,7 +154,7 @@ class DurabilityTest:
         settings = replace(layout.settings, first_disks=(OWN, *layout.settings.first_disks[1:]))
         self._layout = for_revision(replace(layout, settings=settings), subject.revision)
         self._recordings: dict[Workload, Recording] = {}
-        self._unseen = ""
+        self._why_untraceable = ""
         self._untraced: dict[Workload, Problem | None] = {}
         self._earlier_log = b""
         """What the program had written on standard error before it got its latest folder."""
@@ -164,11 +175,11 @@ class DurabilityTest:
                 if outcome.has_failed:
                     break
         except UnseenError as error:
-            self._unseen = str(error)
+            self._why_untraceable = str(error)
             if (problem := self._problem_without_trace()) is not None:
                 outcome.problem = problem
             else:
-                outcome.untested = self._unseen
+                outcome.untested = self._why_untraceable
         return outcome
 
     def _problem_without_trace(self) -> Problem | None:
@@ -181,6 +192,7 @@ class DurabilityTest:
         return None
 
     def _play_untraced(self, workload: Workload) -> Problem | None:
+        """Play a workload without strace and without faults, and return its problem, if any."""
         # A node that keeps its state elsewhere would recognise a path that it has had before.
         root = self._root / f"untraced-{len(self._untraced)}"
         root.mkdir()
@@ -189,18 +201,19 @@ class DurabilityTest:
             error = play(history)
             return None if error is None else _wrong_answer(history, error)
 
-    def _old_revision(self) -> str:
+    def _revision_excuse(self) -> str:
         """Return the excuse of a program whose revision demanded less, or else nothing."""
         if self._is_strict or self._subject.revision >= FIRST_DURABLE_REVISION:
             return ""
         return f"revision {self._subject.revision} did not demand this"
 
-    def _found(self, problem: Problem) -> Problem:
+    def _with_transcript(self, problem: Problem) -> Problem:
         """Return a problem with the lines and the log of the restart that has just shown it."""
-        log = _added(self._earlier_log, _log_of(self._programs))
+        log = _new_output(self._earlier_log, _log_of(self._programs))
         return replace(problem, transcript=list(self._programs.lines), log=log)
 
     def _install(self, history: History, folder: Image) -> None:
+        """Replace the node's folder, and note how much the program has logged until now."""
         install(self._programs, history, folder)
         self._earlier_log = _log_of(self._programs)
 
@@ -212,7 +225,7 @@ class DurabilityTest:
         if subject.is_over_tcp:
             raise UnseenError("the harness does not trace a program that it reaches over TCP")
         if workload not in self._recordings:
-            if reason := self._unseen or why_no_tracing():
+            if reason := self._why_untraceable or why_no_tracing():
                 raise UnseenError(reason)
             recording = record(self._tracer(), self._layout, workload)
             self._refuse_state_elsewhere(recording)
@@ -220,6 +233,7 @@ class DurabilityTest:
         return self._recordings[workload]
 
     def _tracer(self) -> Tracer:
+        """Stop the untraced process, and return a tracer for a new one."""
         # The traced process gets the same folder as the one that recovers.
         self._programs.close()
         return Tracer(self._subject.role, self._subject.argv, self._subject.limits, self._root)
@@ -235,6 +249,10 @@ class DurabilityTest:
     def _recover(
         self, history: History, folder: Image, moment: Moment, *, goes_on: bool = True
     ) -> Harm | None:
+        """Restart the node on a folder, and return what is wrong with its state, or None.
+
+        With `goes_on`, the node also has to take more writes and survive another restart.
+        """
         self._install(history, folder)
         # A node that has crashed in its later writes does not get them again.
         return Recovery(self._programs, history, moment).check(goes_on=goes_on and not moment.later)
@@ -242,6 +260,7 @@ class DurabilityTest:
     # Power losses.
 
     def _cut_power(self, workload: Workload, outcome: Outcome) -> None:
+        """Try a sample of the power losses in a workload, and add the results to `outcome`."""
         recording = self._recording(workload)
         for path in recording.mapped:
             outcome.note(
@@ -259,7 +278,8 @@ class DurabilityTest:
             return
         if recording.error is not None:
             outcome.problem = _wrong_answer(recording.history, recording.error)
-        elif not (outcome.problem is not None and self._old_revision()):
+        elif not (outcome.problem is not None and self._revision_excuse()):
+            # A program of an old revision that has its warning already would only get another.
             self._crash_twice(recording, possible, dice, outcome)
 
     def _crash_twice(
@@ -269,6 +289,7 @@ class DurabilityTest:
         dice: Random,
         outcome: Outcome,
     ) -> None:
+        """Trace the recovery from some crashes, and try power losses during and after it."""
         first_crashes = successors.choose_first_crashes(recording, possible, dice)
         if not first_crashes:
             return
@@ -296,6 +317,7 @@ class DurabilityTest:
     def _try_crashes(
         self, recording: Recording, crashes: Sequence[Crash], outcome: Outcome
     ) -> None:
+        """Restart the node after each crash, up to the first failure, and update `outcome`."""
         for crash, folder, files in power_losses.with_folders(recording, crashes):
             problem = self._try_crash(recording, crash, folder, files, outcome.problem is not None)
             outcome.tried += problem is None
@@ -316,21 +338,22 @@ class DurabilityTest:
             if is_warned and self._excuse(recording, variant):
                 continue
             if (harm := self._recover(recording.history, folder, variant.moment)) is not None:
-                return self._smallest(recording, variant, files, harm)
+                return self._shrink_crash(recording, variant, files, harm)
         return None
 
     def _excuse(self, recording: Recording, crash: Crash) -> str:
+        """Return why data loss in this crash is only a warning, or "" if it is a failure."""
         is_plain = recording.origin is None and not recording.mapped
         if crash.is_at_promise and crash.loss == Loss() and is_plain:
             return ""  # A kill does the same.
         if crash.undoes_deletion and not self._is_strict:
             return "it commits by a deletion that it does not sync"
-        return self._old_revision()
+        return self._revision_excuse()
 
-    def _smallest(
+    def _shrink_crash(
         self, recording: Recording, crash: Crash, files: FileSystem, harm: Harm
     ) -> Problem:
-        """Return the problem of a crash, or that of a smaller loss which is enough for one."""
+        """Return the problem of a failing crash, with fewer lost changes if those fail too."""
         problem = self._crash_problem(recording, crash, files, harm)
         for loss in power_losses.smaller_losses(crash.loss, files):
             found = self._recover(recording.history, files.image(loss), crash.moment)
@@ -343,15 +366,20 @@ class DurabilityTest:
     def _crash_problem(
         self, recording: Recording, crash: Crash, files: FileSystem, harm: Harm
     ) -> Problem:
+        """Describe a failing crash: its story, the violated rule, and the operation to blame."""
         history = recording.history
         story = [_step_line(history, crash.moment.step), *stories.story(recording, crash)]
         rule = SYNC_RULE if crash.is_at_promise else CRASH_RULE
-        fault, excuse = stories.fault(recording, crash), self._excuse(recording, crash)
-        return self._found(Problem(story, rule, harm, fault, excuse, files.image(crash.loss)))
+        fault = stories.fault(recording, crash)
+        excuse = self._excuse(recording, crash)
+        return self._with_transcript(
+            Problem(story, rule, harm, fault, excuse, files.image(crash.loss))
+        )
 
     # Damaged files.
 
     def _damage(self, workload: Workload, outcome: Outcome) -> None:
+        """Damage the folders that some steps of a workload leave, and update `outcome`."""
         if not workload.damages or outcome.problem is not None:
             return
         recording = self._recording(workload)
@@ -361,6 +389,7 @@ class DurabilityTest:
             return
         kills = [recording.kill_after(step) for step in steps_to_damage(recording)]
         for kill, intact, files in power_losses.with_folders(recording, kills):
+            # The node has to recover from the intact folder, or the damage would be blamed wrongly.
             if (harm := self._recover(history, intact, kill.moment, goes_on=False)) is not None:
                 outcome.problem = self._crash_problem(recording, kill, files, harm)
             else:
@@ -371,11 +400,13 @@ class DurabilityTest:
     def _damage_folder(
         self, recording: Recording, moment: Moment, intact: Image, outcome: Outcome
     ) -> None:
+        """Restart the node on each damaged variant of one folder, up to the first problem."""
         history = recording.history
         refusals = 0
         for damage in choose_damage(recording, moment.step, intact, self._seed):
             folder = damage.applied_to(intact)
             harm, has_lost = self._start_damaged(history, moment, folder, damage)
+            # A node may refuse to run on damaged files, so an exit is no problem.
             if harm is not None and not harm.has_exited:
                 outcome.problem = self._damage_problem(history, moment, damage, folder, harm)
                 return
@@ -402,6 +433,8 @@ class DurabilityTest:
         harm = self._recover(history, folder, moment, goes_on=False)
         if harm is None or not harm.details or not earlier:
             return harm, False
+        # The vnode's state is wrong, but the damage looks like a torn write. Try again, and allow
+        # the states from before that write.
         rolled_back = Moment(moment.step, tuple(earlier), moment.promises)
         harm = self._recover(history, folder, rolled_back, goes_on=False)
         return harm, harm is None
@@ -409,12 +442,15 @@ class DurabilityTest:
     def _damage_problem(
         self, history: History, moment: Moment, damage: FileDamage, folder: Image, harm: Harm
     ) -> Problem:
+        """Describe damage that the node has mishandled, with the write whose bytes it hit."""
         story = [f"{history.name} takes {counted(moment.step + 1, 'step')}. Then {damage}."]
         fault = f"the reading of {damage.path}, which does not notice the damage"
         if damage.written is not None:
             step, write = damage.written
             story.append(f"That is inside the {write}, for {_events_text(history.steps[step])}.")
-        return self._found(Problem(story, DAMAGE_RULE, harm, fault, self._old_revision(), folder))
+        return self._with_transcript(
+            Problem(story, DAMAGE_RULE, harm, fault, self._revision_excuse(), folder)
+        )
 
     # Kills.
 
@@ -434,15 +470,15 @@ class DurabilityTest:
             harm = Recovery(self._programs, history, history.now).check()
             if harm is not None:
                 story = [_step_line(history, last), "Directly after its answer, it is killed."]
-                outcome.problem = self._found(Problem(story, SYNC_RULE, harm))
+                outcome.problem = self._with_transcript(Problem(story, SYNC_RULE, harm))
                 return
             outcome.tried += 1
 
 
 def _kill_in_step(history: History, last: int) -> bool:
     """Play a workload up to a kill in some step. Return whether it has that step."""
-    for place, step in enumerate(history.script()):
-        if place == last:
+    for index, step in enumerate(history.script()):
+        if index == last:
             history.take_and_kill(step)
             return True
         history.take(step)
@@ -472,7 +508,8 @@ def _log_of(programs: Programs) -> bytes:
     return b"".join(programs.logs().values())
 
 
-def _added(earlier: bytes, log: bytes) -> bytes:
+def _new_output(earlier: bytes, log: bytes) -> bytes:
     """Return what a log has gained. A long log loses its beginning as it grows."""
+    # Find the longest end of the earlier log with which the current one begins.
     kept = (earlier[dropped:] for dropped in range(len(earlier) + 1))
     return log.removeprefix(next(filter(log.startswith, kept)))

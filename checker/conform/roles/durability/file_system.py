@@ -9,6 +9,9 @@ For example, after "create a, write a, sync a, rename a to b", the content is sa
 of names are not. So the folder may be empty, or have the complete file as a or as b.
 
 The tests compare this module with a brute-force reading of the chapter's table, so change both.
+
+A *position* is an index into the recorded file operations. Two kinds of changes reach the disk in
+order: a write after the one that ends where it begins, and the changes of one name.
 """
 
 import os
@@ -69,8 +72,11 @@ class Content(NamedTuple):
         last = (end - 1) // CHUNK
         chunks = [*self.chunks, *[b""] * (last + 1 - len(self.chunks))]
         for index in range(offset // CHUNK, last + 1):
-            old, start = chunks[index], max(0, offset - index * CHUNK)
-            part = data[index * CHUNK + start - offset : (index + 1) * CHUNK - offset]
+            old = chunks[index]
+            chunk_offset = index * CHUNK
+            # Where the write begins within this chunk, and the bytes that fall into the chunk.
+            start = max(0, offset - chunk_offset)
+            part = data[chunk_offset + start - offset : chunk_offset + CHUNK - offset]
             new = old[:start].ljust(start, b"\0") + part + old[start + len(part) :]
             chunks[index] = new.rstrip(b"\0")
         return _content(chunks, max(self.size, end))
@@ -248,17 +254,18 @@ class Tree:
 
     def image(self) -> Image:
         """Return what can be reached from the folder."""
-        return dict(self._below(ROOT, "", frozenset()))
+        return dict(self._walk(ROOT, "", frozenset()))
 
-    def _below(
+    def _walk(
         self, directory: int, prefix: str, parents: frozenset[int]
     ) -> Iterator[tuple[str, tuple[Inode, Content]]]:
+        """Yield the path, inode and content of all that is under a directory, parents first."""
         for name, inode in sorted(self.directories.get(directory, {}).items()):
             if inode.number in parents:
                 continue  # Undoing one of two renames of directories can make a cycle.
             yield prefix + name, (inode, self.content(inode.number))
             if inode.is_directory:
-                yield from self._below(inode.number, f"{prefix}{name}/", parents | {inode.number})
+                yield from self._walk(inode.number, f"{prefix}{name}/", parents | {inode.number})
 
 
 class FileSystem:
@@ -281,6 +288,7 @@ class FileSystem:
     def change(self, position: int, change: Change) -> None:
         """Note a change, which is not safe yet."""
         if isinstance(change, Write) and change.is_synchronous:
+            # A synchronous write also makes the file's earlier changes of length safe.
             resizes = {
                 at
                 for at, earlier in self.unsynced.items()
@@ -300,16 +308,19 @@ class FileSystem:
 
     def _make_safe(self, positions: Collection[int]) -> None:
         """Take some changes to the disk, and with them those that they cannot overtake."""
+        # Go backwards, so that each safe change pulls in the earlier ones that it depends on.
         needed: set[Hashable] = set()
         for position, change in reversed(list(self.unsynced.items())):
-            if position in positions or not needed.isdisjoint(_ends(change)):
-                needed.update(_beginnings(change))
+            if position in positions or not needed.isdisjoint(_end_points(change)):
+                needed.update(_start_points(change))
                 del self.unsynced[position]
-        waiting: set[int | Entry] = set()
+        # Fold the safe changes into `_base`. One that follows an unsynced change of the same file
+        # or name stays in `_recent`, because the two have to be applied in order.
+        blocked: set[int | Entry] = set()
         for position, change in list(self._recent.items()):
             subjects = change.entries if isinstance(change, Naming) else {change.file}
-            if position in self.unsynced or not waiting.isdisjoint(subjects):
-                waiting.update(subjects)
+            if position in self.unsynced or not blocked.isdisjoint(subjects):
+                blocked.update(subjects)
             else:
                 self._base.apply(self._recent.pop(position))
 
@@ -318,9 +329,9 @@ class FileSystem:
         lost: set[int] = set()
         missing: set[Hashable] = set()
         for position, change in self.unsynced.items():
-            if position in positions or not missing.isdisjoint(_beginnings(change)):
+            if position in positions or not missing.isdisjoint(_start_points(change)):
                 lost.add(position)
-                missing.update(_ends(change))
+                missing.update(_end_points(change))
         return frozenset(lost)
 
     def tears(self, position: int) -> list[Tear]:
@@ -344,13 +355,15 @@ class FileSystem:
         tears: list[Tear] = []
         missing: set[Hashable] = set()
         for position, change in self.unsynced.items():
-            may_arrive = missing.isdisjoint(_beginnings(change))
+            # A change survives half of the time, unless one that it depends on is missing.
+            may_arrive = missing.isdisjoint(_start_points(change))
             if may_arrive and dice.choice((True, False)):
                 continue
-            missing.update(_ends(change))
+            missing.update(_end_points(change))
             kept, has_zeros = 0, False
             if isinstance(change, Write):
                 if may_arrive:
+                    # Keep nothing, some whole sectors, or a part of the appended bytes.
                     kinds = [it for it in (range(1), change.sector_cuts, change.append_cuts) if it]
                     kept = dice.choice(dice.choice(kinds))
                 has_zeros = bool(change.append_cuts) and dice.choice((True, False))
@@ -377,19 +390,20 @@ class FileSystem:
         return self.tree(loss).image()
 
 
-def _beginnings(change: Change) -> Collection[Hashable]:
+def _start_points(change: Change) -> Collection[Hashable]:
     """Return where a change begins. It cannot overtake an earlier change that ends there."""
     if isinstance(change, Write):
         return [(change.file, change.offset)]
     return change.entries if isinstance(change, Naming) else ()
 
 
-def _ends(change: Change) -> Collection[Hashable]:
+def _end_points(change: Change) -> Collection[Hashable]:
     """Return where a change ends: at an offset of a file, or at the names that it changes."""
-    return [(change.file, change.end)] if isinstance(change, Write) else _beginnings(change)
+    return [(change.file, change.end)] if isinstance(change, Write) else _start_points(change)
 
 
 def _is_synced_by(change: Change, inode: int | None) -> bool:
+    """Whether a sync of this file or directory covers a change. None syncs everything."""
     if inode is None:
         return True
     if isinstance(change, Naming):

@@ -7,6 +7,10 @@ With pending answers, several events are in progress. A state is then allowed if
 those events explains it, and explains each message so far. For example, a store gets a batch and
 then a `Fence`, and replies `Fenced` with an end above the batch. It has promised both, even if the
 batch's own reply is still pending, because without the batch it would have named another end.
+
+A *step* is one event, or several that are sent without waiting for the disk. An answer is *pending*
+if the node still holds messages back until a write is done, and `Flush` asks for those. A *shadow*
+is the reference's node, which gets the same events and says which answers are right.
 """
 
 from bisect import bisect_left, bisect_right
@@ -107,11 +111,11 @@ class History:
         """Let the node take a step, and check its answers. Raises ClauseError and ProgramError."""
         node = self._begin(step)
         if len(step) > 1:
-            self._finish_together(node, step, self._offer_all(node, step))
+            self._finish_concurrent_step(node, step, self._offer_all(node, step))
             return
         sent_before = set(self.shadow.sent)
         after, _ = self.shadow.step(node, step[0])
-        self._note_single(node, after, sent_before)
+        self._add_turns_of_event(node, after, sent_before)
 
     def take_and_kill(self, step: Step) -> None:
         """Kill the node at its first answer that sends something, or while answers are pending."""
@@ -120,16 +124,18 @@ class History:
             self._offer_all(node, step)
             self.programs.kill(self.name)
             return
-        sent_before, event = set(self.shadow.sent), step[0]
+        sent_before = set(self.shadow.sent)
+        event = step[0]
         sends = self._exchange(event)
         if not sends:
+            # Silence promises nothing. Ask about the new state, so that the node commits to it.
             after, _ = self.shadow.follow(node, event, sends)
             for question in self.shadow.probes(after, event):
                 if self._exchange(Delivery(PROBE, question, 0)):
                     break
         self.programs.kill(self.name)
         after, _ = self.shadow.follow(node, event, sends)
-        self._note_single(node, after, sent_before)
+        self._add_turns_of_event(node, after, sent_before)
 
     def states_between(self, first: int, last: int) -> list[Node]:
         """Return each state that the node may have had in some steps, the latest first."""
@@ -148,25 +154,30 @@ class History:
 
     def _begin(self, step: Step) -> Node:
         """Return the state from which a step begins. Before a `Start`, the node gets an `Init`."""
-        node, self._answers = self.states[-1], []
+        node = self.states[-1]
+        self._answers = []
         self.now = replace(self.now, step=len(self.steps))
         self.steps.append(step)
         if not isinstance(step[0], Start):
             return node
         self.programs.boot(self.name, self.first, is_blank=len(self.steps) == 1, is_killed=False)
+        # The answers to the handshake and to `Init` are in the trace too, so each needs a turn.
         while self._answers_before + len(self.turns) < self.programs.answers:
             self.turns.append(Turn(self.now, self.now))
         return crashed(node, self.layout.revision)
 
     def _offer(self, event: Input) -> Answer:
+        """Send the node one event, and keep and return its answer, which may be pending."""
         self._answers.append(self.programs.offer(self.name, event))
         return self._answers[-1]
 
     def _exchange(self, event: Event) -> m.Sends:
+        """Send the node one event, flush if necessary, and return all messages that it sends."""
         sends, is_pending = self._offer(event)
         return tuple(dict.fromkeys(sends + self._offer(Flush()).sends)) if is_pending else sends
 
-    def _note(self, before: Sequence[Node], after: Sequence[Node], sends: m.Sends) -> None:
+    def _add_turn(self, before: Sequence[Node], after: Sequence[Node], sends: m.Sends) -> None:
+        """Record an answer, with the states that a crash may leave before it and after it."""
         earlier = self.now = replace(self.now, states=tuple(before))
         self.now = replace(earlier, states=tuple(after))
         if len(after) < len(before):
@@ -174,14 +185,15 @@ class History:
             self.now = replace(self.now, promises=earlier.promises + 1, proposals=dict(proposals))
         self.turns.append(Turn(earlier, self.now, sends))
 
-    def _note_single(self, node: Node, after: Node, sent_before: set[m.Send]) -> None:
+    def _add_turns_of_event(self, node: Node, after: Node, sent_before: set[m.Send]) -> None:
+        """Record the answers of a step with one event, which leads from `node` to `after`."""
         states = self._distinct([node, after])
         for sends, is_pending in self._answers:
             # A node may repeat an old message at any time, also while its write is pending.
-            promises = not sent_before.issuperset(sends) if is_pending else bool(sends)
-            left = [after] if promises else states
-            self._note(states, left, sends)
-            states = left
+            is_promise = not sent_before.issuperset(sends) if is_pending else bool(sends)
+            remaining = [after] if is_promise else states
+            self._add_turn(states, remaining, sends)
+            states = remaining
         self.states.append(after)
 
     def _offer_all(self, node: Node, step: Step) -> list[m.Send]:
@@ -192,21 +204,27 @@ class History:
         return sent
 
     def _offer_and_note(self, event: Input, node: Node, begun: Step, sent: list[m.Send]) -> None:
-        before = self._explaining(node, begun, sent)
+        """Send one event of a step with several, and record which states its answer leaves.
+
+        `node` is the state before the step, and `begun` has the step's events so far. New messages
+        are added to `sent`. Raises ClauseError if no state explains them.
+        """
+        before = self._states_explaining(node, begun, sent)
         sends = self._offer(event).sends
         sent += (
             each
             for each in sends
             if each not in self.shadow.sent and not self.shadow.may_add(node, each)
         )
-        after = self._explaining(node, begun, sent)
+        after = self._states_explaining(node, begun, sent)
         if not after:
             _, possible = self._outcome(node, begun)
             wrong = [each for each in sent if each not in possible]
             raise self._wrong_answers(begun, comparison(self.name, sends, (), wrong, ()))
-        self._note(before, after, sends)
+        self._add_turn(before, after, sends)
 
-    def _finish_together(self, node: Node, step: Step, sent: list[m.Send]) -> None:
+    def _finish_concurrent_step(self, node: Node, step: Step, sent: list[m.Send]) -> None:
+        """Flush a step with several events. Raises ClauseError if a required message is missing."""
         if self._answers[-1].is_pending:
             self._offer_and_note(Flush(), node, step, sent)
         missing: list[m.Send] = []
@@ -219,7 +237,7 @@ class History:
         self.shadow.sent.update(sent)
         self.states.append(node)
 
-    def _explaining(self, node: Node, begun: Step, sent: Sequence[m.Send]) -> list[Node]:
+    def _states_explaining(self, node: Node, begun: Step, sent: Sequence[m.Send]) -> list[Node]:
         """Return the states that some of these events lead to, and that explain all messages."""
         subsets = (each for size in range(len(begun) + 1) for each in combinations(begun, size))
         outcomes = (self._outcome(node, subset) for subset in subsets)
@@ -227,11 +245,14 @@ class History:
 
     def _outcome(self, node: Node, events: Step) -> tuple[Node, set[m.Send]]:
         """Return the state after some events, and the messages that they may cause."""
-        reference, states = self.shadow.reference, [node]
+        reference = self.shadow.reference
+        states = [node]
         possible: set[m.Send] = set()
         for event in events:
-            for earlier in states if _is_read(event) else ():
-                possible.update(reference.step(earlier, event)[1])
+            if _is_read(event):
+                # A read may overtake the pending events, and so see any earlier state.
+                for earlier in states:
+                    possible.update(reference.step(earlier, event)[1])
             node, due = reference.step(node, event)
             possible.update(due)
             states.append(node)
@@ -242,11 +263,13 @@ class History:
         return list({crashed(node, self.layout.revision): node for node in states}.values())
 
     def _wrong_answers(self, events: Step, details: Sequence[str]) -> ClauseError:
+        """Return the error for wrong answers to events that were in progress together."""
         named = "; ".join(map(event_text, events))
         harm = f"with no Flush between the events {named}, {self.name} gives wrong answers"
         return ClauseError("the rule that a pending answer is only sent later", harm, details)
 
 
 def _is_read(event: Event) -> bool:
+    """Whether an event is one of the `READS`, sent directly or forwarded by a frontend."""
     cause = cause_of(event)
     return isinstance(cause.operation if isinstance(cause, m.Forward) else cause, READS)

@@ -148,24 +148,27 @@ class Translator:
         by_name = {name: handler for names, handler in handlers.items() for name in names}
         # strace also shows the calls that are too new for it to know, whatever it is told.
         known = (it for it in calls if it.name in by_name and (it.has_succeeded or it.name == RING))
-        for call in sorted(known, key=self._line_of):
+        for call in sorted(known, key=self._effective_line):
             by_name[call.name](call, self._threads.setdefault(call.thread, Thread()))
 
-    def _line_of(self, call: Call) -> int:
+    def _effective_line(self, call: Call) -> int:
         """Return when a call counts: others can see some effects before the call has returned."""
         is_early = call.name in FORKS or call.name == "close" or self._is_answer(call)
         return call.began if is_early else call.ended
 
     def _is_answer(self, call: Call) -> bool:
+        """Whether a call writes to the harness's pipe."""
         return call.name in WRITES and descriptor_in(call.arguments[0]).path == self._answers_to
 
     def _add(self, call: Call, operation: Operation) -> None:
+        """Record an operation that a call has caused, and apply it to our picture of the folder."""
         self.operations.append(operation)
-        self._lines.append(self._line_of(call))
+        self._lines.append(self._effective_line(call))
         if isinstance(operation, Change):
             self.tree.apply(operation)
 
     def _inherit(self, tree: Tree) -> None:
+        """Go on with a folder that the harness has put in place, in which nothing is mapped yet."""
         self.tree, self.mapped, self._mappings = tree, {}, {}
 
     # Paths and descriptors.
@@ -177,13 +180,15 @@ class Translator:
         return path[len(self._folder) + 1 :] if path.startswith(f"{self._folder}/") else None
 
     def _entry(self, path: str) -> Entry:
+        """Resolve a relative path to its directory's inode and its last name."""
         *parents, name = path.split("/")
         directory = ROOT
         for parent in parents:
-            directory = self._existing(Entry(directory, parent)).number
+            directory = self._existing_inode(Entry(directory, parent)).number
         return Entry(directory, name)
 
-    def _existing(self, entry: Entry) -> Inode:
+    def _existing_inode(self, entry: Entry) -> Inode:
+        """Return the inode that has this name. Raises UnseenError if we know of none."""
         if (inode := self.tree.inode_at(entry)) is None:
             raise UnseenError(f"the trace does not show how {entry.name} was created")
         return inode
@@ -192,7 +197,7 @@ class Translator:
         self.last_inode += 1
         return Inode(self.last_inode, is_directory)
 
-    def _open_file(self, thread: Thread, text: str) -> tuple[OpenFile | None, str]:
+    def _file_of_descriptor(self, thread: Thread, text: str) -> tuple[OpenFile | None, str]:
         """Return the file of a descriptor and its relative path, or None and its full path."""
         number, path = descriptor_in(text)
         if (relative := self._relative(path)) is None:
@@ -203,7 +208,8 @@ class Translator:
 
     def _paths(self, call: Call, thread: Thread) -> list[str]:
         """Return the full paths in a call. Each may follow the descriptor of its directory."""
-        paths, base = [], Descriptor(None, "")
+        paths = []
+        base = Descriptor(None, "")
         for argument in call.arguments:
             if argument.startswith('"'):
                 joined = os.path.join(base.path or thread.directory.path, path_in(argument))  # noqa: PTH118 - `..` has to go too
@@ -214,6 +220,7 @@ class Translator:
         return paths
 
     def _fork(self, call: Call, thread: Thread) -> None:
+        """Register a new thread or process, which shares or copies descriptors and directory."""
         flags = ",".join(call.arguments)
         self._threads[number_in(call.result)] = Thread(
             thread.files if "CLONE_FILES" in flags else dict(thread.files),
@@ -221,6 +228,7 @@ class Translator:
         )
 
     def _change_descriptor(self, call: Call, thread: Thread) -> None:
+        """Follow a call that changes a descriptor, its offset, or the working directory."""
         if call.name == "chdir":
             thread.directory.path = self._paths(call, thread)[0]
             return
@@ -241,6 +249,7 @@ class Translator:
             file.appends = "O_APPEND" in call.arguments[2]
 
     def _open(self, call: Call, thread: Thread) -> None:
+        """Register a new descriptor, and record it if the call creates or truncates the file."""
         number, full_path = descriptor_in(call.result)
         flags = "O_WRONLY|O_TRUNC" if call.name == "creat" else ",".join(call.arguments)
         thread.files.pop(number, None)
@@ -265,10 +274,12 @@ class Translator:
     # Contents.
 
     def _read(self, call: Call, thread: Thread) -> None:
+        """Advance a file's offset by the bytes that were read."""
         if (file := thread.files.get(number_in(call.arguments[0]))) is not None:
             file.offset += number_in(call.result)
 
     def _write(self, call: Call, thread: Thread) -> None:
+        """Record a write to a file, or an `Answer` for each line that is written to the harness."""
         count = number_in(call.result)
         if self._is_answer(call):
             for _ in range(bytes_in(call.arguments[1])[:count].count(b"\n")):
@@ -277,15 +288,16 @@ class Translator:
                 if self.answers in self.inherited:
                     self._inherit(self.inherited[self.answers])
             return
-        file, path = self._open_file(thread, call.arguments[0])
+        file, path = self._file_of_descriptor(thread, call.arguments[0])
         if file is None:
             self._note_write_outside(path)
             return
+        # Only `pwrite64` and its relatives name an offset.
         offset = number_in(call.arguments[3]) if call.name.startswith("p") else -1
         flags = call.arguments[4] if call.name == "pwritev2" else ""
-        self._put(call, file, path, bytes_in(call.arguments[1])[:count], offset, flags)
+        self._add_write(call, file, path, bytes_in(call.arguments[1])[:count], offset, flags)
 
-    def _put(
+    def _add_write(
         self, call: Call, file: OpenFile, path: str, data: bytes, offset: int, flags: str = ""
     ) -> None:
         """Write at an offset, or at the file's own offset if that is -1."""
@@ -304,31 +316,36 @@ class Translator:
             self._add(call, Sync(file.inode.number, path, range(position, position + 1)))
 
     def _copy(self, call: Call, thread: Thread) -> None:
+        """Record a copy between two descriptors as a write of the source's bytes."""
         if call.name == "sendfile":
             target_text, source_text, source_at, target_at = (*call.arguments[:3], "NULL")
         else:
             source_text, source_at, target_text, target_at = call.arguments[:4]
         count = number_in(call.result)
-        source, _ = self._open_file(thread, source_text)
-        target, path = self._open_file(thread, target_text)
+        source, _ = self._file_of_descriptor(thread, source_text)
+        target, path = self._file_of_descriptor(thread, target_text)
         if source is None:
             if target is not None and count:
                 raise UnseenError(f"it fills {path} with {call.name} from outside its folder")
             return
+        # An offset of NULL means that the call uses and advances the file's own offset.
         start = source.offset if source_at == "NULL" else number_in(source_at)
         if source_at == "NULL":
             source.offset += count
         if target is not None:
             data = self.tree.content(source.inode.number).read(start, count)
-            self._put(call, target, path, data, -1 if target_at == "NULL" else number_in(target_at))
+            self._add_write(
+                call, target, path, data, -1 if target_at == "NULL" else number_in(target_at)
+            )
 
     def _resize(self, call: Call, thread: Thread) -> None:
+        """Record a `truncate`, an `ftruncate` or a `fallocate` of a file in the folder."""
         if call.name == "truncate":
             if (path := self._relative(self._paths(call, thread)[0])) is not None:
-                inode = self._existing(self._entry(path))
+                inode = self._existing_inode(self._entry(path))
                 self._add(call, Resize(inode.number, path, number_in(call.arguments[1])))
             return
-        file, path = self._open_file(thread, call.arguments[0])
+        file, path = self._file_of_descriptor(thread, call.arguments[0])
         if file is None:
             return
         if call.name == "ftruncate":
@@ -337,7 +354,9 @@ class Translator:
             self._allocate(call, file.inode.number, path)
 
     def _allocate(self, call: Call, file: int, path: str) -> None:
-        mode, offset, count = call.arguments[1], *map(number_in, call.arguments[2:])
+        """Record a `fallocate` as a write of zeros, an extension of the file, or both."""
+        mode = call.arguments[1]
+        offset, count = map(number_in, call.arguments[2:])
         size = self.tree.content(file).size
         if "COLLAPSE" in mode or "INSERT" in mode:
             raise UnseenError(f"it moves the bytes of {path} with fallocate")
@@ -347,6 +366,8 @@ class Translator:
             self._add(call, Resize(file, path, offset + count))
 
     def _sync(self, call: Call, thread: Thread) -> None:
+        """Record a sync. Raises UnseenError if it makes data durable that the trace cannot show."""
+        # A sync covers only the operations that had finished when it began.
         covers = range(bisect_left(self._lines, call.began))
         if call.name == "msync":
             if "MS_SYNC" in call.arguments[2]:
@@ -357,7 +378,7 @@ class Translator:
                 self._refuse_mapped(it for it in self.mapped if not self._is_found_at_start(it))
                 self._add(call, Sync(None, "the file system", covers))
         else:
-            file, path = self._open_file(thread, call.arguments[0])
+            file, path = self._file_of_descriptor(thread, call.arguments[0])
             if file is None:
                 self._refuse_outside(path)
             else:
@@ -379,6 +400,7 @@ class Translator:
     # Names.
 
     def _change_name(self, call: Call, thread: Thread) -> None:
+        """Record a rename, a link, a new directory or a deletion."""
         full_paths = self._paths(call, thread)
         if call.name.startswith("symlink"):
             if (link := self._relative(full_paths[-1])) is not None:
@@ -394,9 +416,10 @@ class Translator:
             self._add(call, Naming(inode, None, self._entry(path), path))
         elif path is not None:
             entry = self._entry(path)
-            self._add(call, Naming(self._existing(entry), entry, None, path))
+            self._add(call, Naming(self._existing_inode(entry), entry, None, path))
 
     def _rename_or_link(self, call: Call, thread: Thread, source: str, path: str | None) -> None:
+        """Record that the file at the full path `source` gets the name `path` (None if outside)."""
         old_path = self._relative(source)
         if old_path is None and path is None:
             return
@@ -406,7 +429,7 @@ class Translator:
         if is_link and source.startswith("/proc/"):
             by_descriptor = thread.files.get(number_in(source.rpartition("/")[2]))
         elif is_link and "AT_EMPTY_PATH" in call.arguments[-1]:
-            by_descriptor, _ = self._open_file(thread, call.arguments[0])
+            by_descriptor, _ = self._file_of_descriptor(thread, call.arguments[0])
         if path is not None and by_descriptor is not None:
             self._add(call, Naming(by_descriptor.inode, None, self._entry(path), path))
             return
@@ -415,7 +438,7 @@ class Translator:
         if "RENAME_EXCHANGE" in call.arguments[-1]:
             raise UnseenError(f"it exchanges {old_path} and {path}")
         old = self._entry(old_path)
-        inode, new = self._existing(old), self._entry(path)
+        inode, new = self._existing_inode(old), self._entry(path)
         if self.tree.inode_at(new) == inode:
             return  # A rename between two names of one file does nothing.
         self._add(call, Naming(inode, None if is_link else old, new, path, old_path))
@@ -423,19 +446,20 @@ class Translator:
     # What a trace cannot show.
 
     def _note_other(self, call: Call, thread: Thread) -> None:
+        """Note the use of io_uring or of a shared mapping, and refuse other invisible writes."""
         if call.name == "io_submit":
             raise UnseenError("it uses asynchronous I/O (io_submit)")
         if call.name == RING:
             self.ring_request = self.answers
         elif call.name == "ioctl" and "CLONE" in call.arguments[1]:
-            file, path = self._open_file(thread, call.arguments[0])
+            file, path = self._file_of_descriptor(thread, call.arguments[0])
             if file is not None:
                 raise UnseenError(f"it clones a file to {path}")
         elif call.name == "mmap":
             _, length, protection, flags, descriptor, _ = call.arguments
             if "MAP_SHARED" not in flags or "PROT_WRITE" not in protection:
                 return
-            file, path = self._open_file(thread, descriptor)
+            file, path = self._file_of_descriptor(thread, descriptor)
             if file is None:
                 self._note_write_outside(path)
                 return
@@ -445,11 +469,13 @@ class Translator:
             self._mappings[range(address, address + number_in(length))] = file.inode.number
 
     def _refuse_mapped(self, files: Iterable[int]) -> None:
+        """Raise UnseenError if one of these synced files is writable through a shared mapping."""
         for file in files:
             if file in self.mapped:
                 raise UnseenError(f"it writes {self.mapped[file]} through a shared mapping (mmap)")
 
     def _note_write_outside(self, path: str) -> None:
+        """Remember a written file outside the folder, which may hold the node's data."""
         # Before the first answer, a program may compile itself. The harness's other folders are
         # next to this one.
         is_file = REGULAR_FILE.match(path)
@@ -457,11 +483,15 @@ class Translator:
             self._written_outside.add(path)
 
     def _note_opening_outside(self, path: str, flags: str) -> None:
+        """Raise UnseenError if the program opens an outside file to read what it wrote there."""
         if not any(flag in flags for flag in ("O_WRONLY", "O_APPEND", "O_TRUNC", "O_EXCL")):
             self._refuse_outside(path)
 
     def _refuse_outside(self, path: str) -> None:
-        """Tell data from a log of messages: a program syncs its data, or reads it again."""
+        """Raise UnseenError if the program has written this outside file, which it syncs or reads.
+
+        Writing alone is harmless, since the file may be a debug log.
+        """
         if path in self._written_outside:
             raise UnseenError(f"it keeps data outside its folder, in {path}")
 

@@ -9,6 +9,12 @@ folder of the model is out of reach.
 An undone deletion is tried apart from the others. If it only takes back the latest commit, it gives
 a warning: SQLite's default configuration commits by a deletion that it does not sync, and is
 commonly taken as durable.
+
+There are too many crashes to try all. So they are grouped by the *shapes* of their operations, such
+as "a write to log-#", and `in_turns` samples the groups round-robin. A *promise* is an answer that
+reveals a new state, which no crash may undo afterwards. A *position* is an index into the recorded
+file operations. A `Moment` has the states that a crash may leave, and a `Turn` is one answer of the
+node, with the moments before and after it.
 """
 
 from collections import defaultdict
@@ -60,9 +66,10 @@ def choose_crashes(
         # In a short workload, each step promises something else. A large record may be split.
         step = crash.moment.step
         is_special = (crash.is_at_promise and not workload.is_long) or step in large_steps
-        own = step if is_special and not kind.is_drawn else None
-        families[crash.is_at_promise, _family(kind, crash), own][kind].append(crash)
+        special_step = step if is_special and not kind.is_drawn else None
+        families[crash.is_at_promise, _family(kind, crash), special_step][kind].append(crash)
 
+    # Make a queue for each family, in which its kinds take turns, those that lose most first.
     ordered = []
     for family in dice.sample(list(families.values()), len(families)):
         kinds = sorted(dice.sample(list(family), len(family)), key=lambda kind: -len(kind.lost))
@@ -81,7 +88,10 @@ def _family(kind: Kind, crash: Crash) -> Hashable:
 
 
 def _urgency(family: Sequence[Crash]) -> tuple[bool, bool, int]:
-    """Put promises first, then rare operations, and last those of a node that has no data yet."""
+    """Return the sort key of a family of crashes.
+
+    Those at a promise come first, then the rare ones, and last those of a node without data.
+    """
     first = family[0]
     if first.is_at_promise:
         return False, not first.loss.affected, first.position
@@ -117,6 +127,8 @@ def distinct_crashes(recording: Recording, dice: Random) -> Iterator[tuple[Kind,
             continue
         usual = dict.fromkeys(usual_losses(files, position))
         for loss in (*usual, files.random_loss(dice)):
+            # A folder is determined by its last surviving change, the lost ones before that, and
+            # the torn writes. It is tried again after a new promise, when more is required of it.
             last_kept = next((it for it in reversed(changes) if it not in loss.positions), -1)
             gaps = frozenset(each for each in loss.positions if each < last_kept)
             if (identity := (last_kept, gaps, loss.tears, moment.promises)) in seen:
@@ -180,6 +192,7 @@ def with_folders(
     recording: Recording, crashes: Sequence[Crash]
 ) -> Iterator[tuple[Crash, Image, FileSystem]]:
     """Yield each crash with the folder that it leaves, and the file system just before it."""
+    # A replay only goes forward, so it starts over for a crash at an earlier position.
     replay, position = recording.replay(), -1
     for crash in crashes:
         if crash.position < position:

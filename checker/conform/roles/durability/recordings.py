@@ -8,6 +8,11 @@ each way of writing that `operations` does not know.
 
 A node that fails in its workload has failed, whatever the trace shows. Tracing can be the cause
 only if the node never got to work, or failed just when it was refused an io_uring.
+
+A *promise* is an answer that reveals a new state, which no crash may undo afterwards. A `Moment`
+has the states that a crash may leave, and a `Turn` is one answer of the node, with the moments
+before and after it. A *position* is an index into the recorded file operations. UnseenError means
+that the trace may be incomplete, so that durability cannot be tested.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -58,6 +63,17 @@ class Crash:
     undoes_deletion: bool = False
 
 
+class Replayed(NamedTuple):
+    """One operation in the replay of a recording."""
+
+    position: int
+    operation: Operation
+    turn: Turn
+    """The answer on which the node was working."""
+    files: FileSystem
+    """The state after the operation. The replay goes on changing this same object."""
+
+
 class Origin(NamedTuple):
     """The crash after which a process was started."""
 
@@ -89,7 +105,7 @@ class Recording:
         """Where the operations of this process begin."""
         return 0 if self.origin is None else self.origin.crash.position + 1
 
-    def replay(self) -> Iterator[tuple[int, Operation, Turn, FileSystem]]:
+    def replay(self) -> Iterator[Replayed]:
         """Yield each operation's position, the turn that it belongs to, and the state after it."""
         files = FileSystem() if self.origin is None else self.origin.files.copy()
         answers = 0
@@ -99,7 +115,7 @@ class Recording:
                 files.sync(operation)
             elif isinstance(operation, Change):
                 files.change(position, operation)
-            yield position, operation, self.turns[answers], files
+            yield Replayed(position, operation, self.turns[answers], files)
             answers += isinstance(operation, Answer)
 
     def image_until(self, is_reached: Callable[[Turn], bool]) -> Image:
@@ -138,6 +154,7 @@ class Tracer:
         self._pipes: list[str] = []
 
     def _start(self) -> Program:
+        """Start the program under strace. A second start means that the first has failed."""
         if self._pipes:
             # `release_folder` is the one place that passes over the end of a process.
             role = self.programs.roles[0]
@@ -190,11 +207,13 @@ def record(tracer: Tracer, layout: Layout, workload: Workload) -> Recording:
     except UnseenError:
         if error is None or not history.turns:
             raise
+        # The node has run and then failed, which counts even without a usable trace.
         return Recording(history, error=error)
     if isinstance(error, ProgramError) and _may_need_ring(translator):
         raise UnseenError("it needs io_uring, whose writes strace cannot show")
     if not history.turns:
         raise UnseenError(f"it does not run under strace: {error}")
+    # Drop what the node did after its last checked answer, such as closing its files.
     end = translator.operations.index(Answer(len(history.turns))) + 1
     return Recording(
         history,

@@ -5,6 +5,12 @@ answer rules out the shadows that would have answered otherwise. The node fails 
 
 A node can also recover the right state and leave its files broken, for example by keeping half of a
 record at the end of its log. So it then gets more to write, restarts again, and is asked again.
+
+A *shadow* is the reference's node, which gets the same events and says which answers are right. For
+example, after a crash during an append, a copy may end at 3 or at 6. If the store's *inventory*
+(its list of copies) says 6, it must then also serve six records. A `Moment` has the states that a
+crash may leave, and a `Turn` is one answer of the node, with the moments before and after it. A
+store takes the *fresh id* of a `Start` if it finds its disk blank.
 """
 
 import dataclasses
@@ -79,6 +85,7 @@ def harm_of(error: ProgramError) -> Harm:
 
 
 def _attempt(when: str, act: Callable[[], None]) -> Harm | None:
+    """Run `act`, and return what went wrong, prefixed with `when`; or None if nothing did."""
     try:
         act()
     except WrongStateError as error:
@@ -119,6 +126,7 @@ class Recovery:
         self._candidates = [Candidate(self._new_shadow(moment), node) for node in moment.states]
 
     def _new_shadow(self, moment: Moment) -> Shadow[Any]:
+        """Return a shadow that knows which proposal numbers a vnode had used before the crash."""
         shadow = self._history.new_shadow(self._exchange)
         if isinstance(shadow, VnodeShadow):
             shadow.proposed_at.update(moment.proposals)
@@ -144,24 +152,29 @@ class Recovery:
         return _attempt("after the restart, at its next writes", self._write_more)
 
     def _write_more(self) -> None:
+        """Send the node new writes, and check its answers."""
         writes = tuple(self._more_writes())
         for event in writes:
-            self._tell(event)
+            self._send_and_check(event)
         self._steps = [writes]  # Only these are read back. An inventory covers the rest.
 
     def _restart(self, fresh_id: int) -> None:
+        """Restart the node and its shadows, and check its answers to questions about its state."""
         history = self._history
         self._programs.boot(history.name, history.first, is_blank=False, is_killed=False)
         self._candidates = [
             Candidate(shadow, crashed(node, history.layout.revision))
             for shadow, node in self._candidates
         ]
-        self._tell(Start(fresh_id))
+        self._send_and_check(Start(fresh_id))
         for question in dict.fromkeys(self._questions()):
-            self._tell(question)
+            self._send_and_check(question)
 
-    def _tell(self, event: Event) -> m.Sends:
-        sends, kept, faults = self._exchange(event), [], []
+    def _send_and_check(self, event: Event) -> m.Sends:
+        """Send an event, and keep the states that explain the answer. Raises WrongStateError."""
+        sends = self._exchange(event)
+        kept = []
+        faults = []
         for shadow, node in self._candidates:
             after, details = shadow.check(node, event, sends)
             if details:
@@ -175,6 +188,7 @@ class Recovery:
         return sends
 
     def _questions(self) -> Iterator[Event]:
+        """Yield the events whose answers reveal the durable state of a store or a vnode."""
         if isinstance(self._history.first, Store):
             yield arrival(PROBE, m.ListCopies())
             for segment in watched_segments(self._steps):
@@ -184,11 +198,11 @@ class Recovery:
             yield from (arrival(PROBE, question) for question in shadow.probes(node, Start(0)))
         yield Tick(workloads.NOW)  # It shows the disks and the handovers.
         events = (event for step in self._steps for event in step)
-        yield from [it for it in events if isinstance(cause_of(it), m.Operate | m.Forward)][
-            -RETRIES:
-        ]
+        requests = [event for event in events if isinstance(cause_of(event), m.Operate | m.Forward)]
+        yield from requests[-RETRIES:]
 
     def _more_writes(self) -> Iterator[Event]:
+        """Yield a few events that make the recovered node write to its files again."""
         node = self._candidates[0].node
         if not isinstance(node, Store):
             yield arrival("f1", m.Operate(RequestId("r1", 1), CreateTopic(LATER.topic, 4), 0))
@@ -217,27 +231,32 @@ class TracedRecovery(Recovery):
         self._writes_much = writes_much
 
     def _write_more(self) -> None:
+        """Send the node new writes, and note each, so that it is read back after a second crash."""
         for event in (*self._more_writes(), *self._many_writes()):
             self._now = dataclasses.replace(self._now, later=(*self._now.later, event))
-            self._tell(event)
+            self._send_and_check(event)
 
     def _many_writes(self) -> Iterator[Event]:
+        """Yield enough appends or commits to cause a compaction, if this restart is to get them."""
         if not self._writes_much:
             return
         node = self._candidates[0].node
-        for place in range(MANY_WRITES):
+        for index in range(MANY_WRITES):
             if isinstance(node, Store):
                 segment = workloads.segment_of(LATER, 1, node.disk)
-                batch = workloads.batch_at(segment, segment.start + place, records=1, size=300)
+                batch = workloads.batch_at(segment, segment.start + index, records=1, size=300)
                 yield workloads.append(segment, batch)
             else:
-                yield workloads.commit("r3", place + 1, "g")
+                yield workloads.commit("r3", index + 1, "g")
 
-    def _tell(self, event: Event) -> m.Sends:
-        sends = super()._tell(event)
+    def _send_and_check(self, event: Event) -> m.Sends:
+        """Send and check an event, and record what a crash around its answer may leave."""
+        sends = super()._send_and_check(event)
         revision = self._history.layout.revision
         earlier = [crashed(node, revision) for node in self._now.states]
         reached = tuple(dict.fromkeys(crashed(it.node, revision) for it in self._candidates))
+        # Until the node answers, a crash may leave an old state or a new one. Once it has sent a
+        # message, only the new ones are allowed.
         during = dataclasses.replace(self._now, states=tuple(dict.fromkeys([*earlier, *reached])))
         self._now = during
         if sends and len(reached) < len(during.states):

@@ -1,4 +1,10 @@
-"""Tells the story of a crash, and names the file operation that is to blame for its harm."""
+"""Tells the story of a crash, and names the file operation that is to blame for its harm.
+
+For example, a story lists a write to the log, marked as "not synced, and lost", then the message
+that confirmed the batch, and ends with "Then the power fails." A recording has an `origin` if its
+process was started after an earlier crash. A crash is *at a promise* if it directly follows a
+message that revealed a new state.
+"""
 
 from collections.abc import Iterator
 
@@ -17,30 +23,34 @@ def story(recording: Recording, crash: Crash) -> Iterator[str]:
     if recording.origin is not None:
         earlier, first, _ = recording.origin
         # What a kill has left unsynced is lost only in the second crash.
-        yield from _operations(earlier, first, first.loss if first.loss.affected else crash.loss)
+        yield from _operation_lines(
+            earlier, first, first.loss if first.loss.affected else crash.loss
+        )
         yield f"{_ending(earlier, first)} A new process starts on the files that are left."
-    yield from _operations(recording, crash, crash.loss)
+    yield from _operation_lines(recording, crash, crash.loss)
     yield _ending(recording, crash)
 
 
 def _ending(recording: Recording, crash: Crash) -> str:
+    """Return the story's last sentence. A crash that loses nothing is told as a kill."""
     is_kill = crash.loss == Loss() and not recording.mapped
     return "Then its process is killed." if is_kill else "Then the power fails."
 
 
-def _operations(recording: Recording, crash: Crash, loss: Loss) -> Iterator[str]:
+def _operation_lines(recording: Recording, crash: Crash, loss: Loss) -> Iterator[str]:
+    """Yield a line for each of the last operations that were lost or belong to the crashed step."""
     lines: list[tuple[str, str]] = []
     for position, operation, turn, _ in recording.replay():
         if position > crash.position:
             break
-        remark = _fate(loss, position)
+        remark = _loss_remark(loss, position)
         if remark or turn.before.step == crash.moment.step:
             lines += [(text, remark) for text in _texts(recording, operation, turn)]
     # The first loss is the one at fault, so it stays even if it is long ago.
-    first_lost = next((place for place, (_, remark) in enumerate(lines) if remark), None)
+    first_lost = next((index for index, (_, remark) in enumerate(lines) if remark), None)
     skipped = 0
-    for place, (text, remark) in enumerate(lines):
-        if place != first_lost and place < len(lines) - SHOWN_OPERATIONS:
+    for index, (text, remark) in enumerate(lines):
+        if index != first_lost and index < len(lines) - SHOWN_OPERATIONS:
             skipped += 1
             continue
         if skipped:
@@ -50,12 +60,13 @@ def _operations(recording: Recording, crash: Crash, loss: Loss) -> Iterator[str]
 
 
 def _texts(recording: Recording, operation: Operation, turn: Turn) -> list[str]:
+    """Describe a file operation, or each message of an answer."""
     if not isinstance(operation, Answer):
         return [str(operation)]
     return [f"it sends: {envelope_text(recording.history.name, *send)}" for send in turn.sends]
 
 
-def _fate(loss: Loss, position: int) -> str:
+def _loss_remark(loss: Loss, position: int) -> str:
     """Return the remark for an operation that a loss undoes, or else nothing."""
     for tear in loss.tears:
         if tear.position == position:
@@ -82,6 +93,7 @@ def fault(recording: Recording, crash: Crash) -> str:
 
 
 def _fault_of_loss(recording: Recording, crash: Crash) -> str:
+    """Blame the first change that a crash has lost or torn, and say which sync was missing."""
     first = min(crash.loss.affected)
     lost = recording.operations[first]
     if first not in crash.loss.positions:

@@ -60,13 +60,13 @@ class Call:
 def read_calls(lines: Iterable[str]) -> Iterator[Call]:
     """Yield the calls in the order in which they returned. Raises UnreadableTraceError."""
     unfinished: dict[int, tuple[int, str]] = {}
-    for place, line in enumerate(lines):
+    for line_index, line in enumerate(lines):
         if not line.endswith("\n"):
             return  # strace was killed in the middle of this line.
         first_word, _, text = line[:-1].partition(" ")
         if not first_word.isdecimal():
-            raise UnreadableTraceError(f"line {place + 1} of the trace names no thread")
-        thread, began, text = int(first_word), place, text.lstrip()
+            raise UnreadableTraceError(f"line {line_index + 1} of the trace names no thread")
+        thread, began, text = int(first_word), line_index, text.lstrip()
         if resumed := RESUMED.match(text):
             if thread not in unfinished:
                 continue  # The thread has taken the id of its process, in an `execve`.
@@ -75,18 +75,19 @@ def read_calls(lines: Iterable[str]) -> Iterator[Call]:
         if text.endswith(UNFINISHED):
             unfinished[thread] = (began, text.removesuffix(UNFINISHED))
         elif not text.startswith(("+++", "---", "???")) and not text.endswith("<detached ...>"):
-            yield _call(thread, text, began, place)
+            yield _parse_call(thread, text, began, line_index)
 
 
-def _call(thread: int, text: str, began: int, ended: int) -> Call:
+def _parse_call(thread: int, text: str, began: int, ended: int) -> Call:
+    """Parse a complete call, such as `fsync(3) = 0`, which spans the lines `began` to `ended`."""
     head, _, result = text.rpartition("= ")
     name, head = NAME.match(head), head.rstrip()
     if name is None or not head.endswith(")"):
         raise UnreadableTraceError(f"line {ended + 1} of the trace is no system call")
-    return Call(thread, name[1], _split(head[name.end() : -1]), result, began, ended)
+    return Call(thread, name[1], _split_arguments(head[name.end() : -1]), result, began, ended)
 
 
-def _split(text: str) -> tuple[str, ...]:
+def _split_arguments(text: str) -> tuple[str, ...]:
     """Split arguments at the commas that are in no brackets."""
     arguments, depth, start = [], 0, 0
     for mark in PUNCTUATION.finditer(text):
@@ -110,6 +111,7 @@ def number_in(text: str) -> int:
 
 def bytes_in(text: str) -> bytes:
     """Return a string, or the strings of a list of buffers joined."""
+    # The odd parts are inside quotes. strace puts `...` outside them where it has left data out.
     parts = text.split('"')
     if any("..." in between for between in parts[::2]):
         raise UnreadableTraceError("a write is too large for the trace")
@@ -131,6 +133,7 @@ def descriptor_in(text: str) -> Descriptor:
 
 
 def _unescaped(text: str) -> bytes:
+    """Decode a string in which each byte is a hexadecimal escape."""
     try:
         return bytes.fromhex(text.replace("\\x", ""))
     except ValueError:

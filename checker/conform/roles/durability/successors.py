@@ -10,6 +10,11 @@ only a second crash shows:
 
 So the successor runs under strace too, answers questions, and takes more writes. The result is a
 recording like that of a workload, whose operations continue those of the crashed process.
+
+Crashes are grouped by `Kind`, that is by the *shapes* of their operations, such as "a write to
+log-#". `in_turns` samples the groups round-robin. A *promise* is an answer that reveals a new
+state, which no crash may undo afterwards. A *position* is an index into the recorded file
+operations.
 """
 
 from collections import Counter, defaultdict
@@ -92,7 +97,7 @@ def _kills(recording: Recording, dice: Random) -> list[list[Crash]]:
     """Return the kills that leave a finished series of changes unsynced, by their kinds."""
     history = recording.history
     groups: dict[tuple[bool, Hashable], list[Crash]] = defaultdict(list)
-    start_writes = [_start_writes(history, step) for step in range(len(history.steps))]
+    start_writes = [_must_write_at_start(history, step) for step in range(len(history.steps))]
     for position, operation, turn, files in recording.replay():
         step = turn.before.step
         if not isinstance(operation, Change) or is_large(history.steps[step]):
@@ -107,7 +112,7 @@ def _kills(recording: Recording, dice: Random) -> list[list[Crash]]:
     return [dice.sample(groups[kind], len(groups[kind])) for kind in kinds]
 
 
-def _start_writes(history: History, step: int) -> bool:
+def _must_write_at_start(history: History, step: int) -> bool:
     """Whether a restart after some step changes a durable field, as it does for an open copy."""
     revision = history.layout.revision
     found = crashed(history.states[step + 1], revision)
@@ -127,8 +132,9 @@ def record_successors(
         for crash, folder, files in power_losses.with_folders(recording, crashes):
             install(programs, history, folder)
             recovery = TracedRecovery(programs, history, crash.moment, writes_much=crash in busy)
-            found = FileSystem(files.tree(crash.loss)) if crash.loss.affected else files.copy()
-            restarts[programs.answers] = Origin(recording, crash, found), recovery.turns
+            # After a power loss, all that is left is on disk. After a kill, it may be unsynced.
+            inherited = FileSystem(files.tree(crash.loss)) if crash.loss.affected else files.copy()
+            restarts[programs.answers] = Origin(recording, crash, inherited), recovery.turns
             if (harm := recovery.start(TRACED_ID) or recovery.write_more()) is not None:
                 raise SuccessorError(crash, files, harm)
         tracer.finish(history)
@@ -140,11 +146,19 @@ def record_successors(
     translator.inherited = {at: origin.files.tree(Loss()) for at, (origin, _) in restarts.items()}
     tracer.read(translator, programs.answers)
     tracer.compare(translator, history)
+    # One trace has all restarts. Cut it into a recording for each, by counting answers.
     operations = translator.operations
-    ends = {it.number: at + 1 for at, it in enumerate(operations) if isinstance(it, Answer)}
+    position_after_answer = {
+        it.number: at + 1 for at, it in enumerate(operations) if isinstance(it, Answer)
+    }
     successors = []
-    for begun, (origin, turns) in restarts.items():
-        joined = _continued(origin, operations, ends[begun], ends[begun + len(turns)])
+    for answers_before, (origin, turns) in restarts.items():
+        joined = _joined_operations(
+            origin,
+            operations,
+            position_after_answer[answers_before],
+            position_after_answer[answers_before + len(turns)],
+        )
         successors.append(replace(recording, operations=joined, turns=turns, origin=origin))
     return successors
 
@@ -162,7 +176,7 @@ def _in_rare_operations(recording: Recording, crashes: Sequence[Crash]) -> list[
     return repeated[: workload.power_losses // BUSY_SHARE]
 
 
-def _continued(
+def _joined_operations(
     origin: Origin, operations: Sequence[Operation], start: int, end: int
 ) -> list[Operation]:
     """Append a part of the successors' trace to the operations of a crashed process."""
@@ -212,15 +226,20 @@ def choose_second_crashes(
 
     queues = []
     for interest in Interest:
-        kinds = [dice.sample(it, len(it)) for (of, _), it in groups.items() if of is interest]
+        kinds = [
+            dice.sample(it, len(it))
+            for (group_interest, _), it in groups.items()
+            if group_interest is interest
+        ]
         dice.shuffle(kinds)
         # Each write has several kinds of tears, which would crowd out the others.
         kinds.sort(key=lambda group: any(crash.loss.tears for _, crash in group))
         queue = in_turns(kinds)
+        # Dealing a queue into n queues gives it n turns in each round.
         queues += [queue[at :: interest.value] for at in range(interest.value)]
-    most = successors[0].history.workload.power_losses // SECOND_SHARE
+    budget = successors[0].history.workload.power_losses // SECOND_SHARE
     chosen: dict[Recording, list[Crash]] = {successor: [] for successor in successors}
-    for successor, crash in in_turns(queues, most):
+    for successor, crash in in_turns(queues, budget):
         chosen[successor].append(crash)
     return chosen
 

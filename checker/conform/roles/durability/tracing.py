@@ -25,6 +25,7 @@ def traced(argv: Sequence[str], trace: Path) -> list[str]:
         # A ring would hide writes and syncs. Most programs use ordinary calls if there is none.
         "inject=?io_uring_setup:error=ENOSYS",
     )
+    # Follow threads (-f), show the paths of descriptors (-y), and print all data as hex (-xx).
     options = ["-f", "-qq", "-y", "-xx", "--seccomp-bpf", f"-s{LONGEST_WRITE}", f"-o{trace}"]
     return ["strace", *options, *(f"-e{each}" for each in expressions), "--", *argv]
 
@@ -42,6 +43,7 @@ def why_no_tracing() -> str | None:
 
 @cache
 def _why_refused(strace: str) -> str | None:
+    """Let strace trace a trivial command, and return why that fails, or None if it works."""
     with TemporaryDirectory(prefix="malachi-strace-") as folder:
         command = [strace, *traced([strace, "-V"], Path(folder, "trace"))[1:]]
         try:

@@ -111,18 +111,22 @@ def is_large(step: Step) -> bool:
 
 
 def _replicate(segment: Segment, span: Span) -> Event:
+    """Return the event in which a follower gets records from its primary."""
     return arrival(segment.primary.broker, m.Replicate(segment, span))
 
 
 def _twice(event: Event) -> Step:
+    """Return a step in which an event arrives again while its first write may be pending."""
     return event, event
 
 
 def _followed(range_id: RangeId, seq: int) -> Segment:
+    """Return an active segment of which the tested store is a follower."""
     return segment_of(range_id, seq, PEERS[0], OWN, PEERS[1])
 
 
 def _store_life(_layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield a store's short workload: it appends, follows, fences, heals and removes copies."""
     other = RangeId(TopicName("u"), Sequence(0))
     old, moved, followed = _followed(other, 0), _followed(ROOT, 1), _followed(ROOT, 2)
     led, alone = segment_of(ROOT, 3, OWN, *PEERS), segment_of(ROOT, 4, OWN)
@@ -167,11 +171,12 @@ def _store_life(_layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
 
 
 def _long_store_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield the short workload, then many batches and removals, and one large record."""
     yield from _store_life(layout, state)
     for seq in range(LONG_SEGMENTS):
         segment = _followed(BUSY, seq)
-        for place in range(LONG_BATCHES):
-            yield (_replicate(segment, batch_at(segment, segment.start + place, 1, 300)),)
+        for index in range(LONG_BATCHES):
+            yield (_replicate(segment, batch_at(segment, segment.start + index, 1, 300)),)
         yield (arrival("c1", m.Fence(segment)),)
         if seq % 2:
             yield (arrival("c1", m.Remove(_followed(BUSY, seq - 1).id, None)),)
@@ -181,8 +186,8 @@ def _long_store_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step
     yield (_replicate(large, batch_at(large, large.start, 1, LARGE_BYTES)),)
     yield (arrival("c1", m.Remove(large.id, None)),)
     yield (Start(OWN.id + 3),)
-    for place in range(2):
-        yield (_replicate(small, batch_at(small, small.start + place, 1)),)
+    for index in range(2):
+        yield (_replicate(small, batch_at(small, small.start + index, 1)),)
 
 
 # A vnode.
@@ -195,6 +200,7 @@ def commit(client: Address, number: int, group: str) -> Event:
 
 
 def _vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield a vnode's short workload: it changes topics, segments, disks and positions."""
     requests = (RequestId(f"p{number}", number) for number in count(1))
 
     def vnode() -> Vnode:
@@ -203,6 +209,7 @@ def _vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
         return node
 
     def operate(topic: TopicName, command: m.TopicCommand) -> Step:
+        """Return the step for an operator's command, which names the topic's current version."""
         version = vnode().entries[topic].topic.version if topic in vnode().entries else 0
         return (arrival("f1", m.Operate(next(requests), command, version)),)
 
@@ -210,6 +217,7 @@ def _vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
         return vnode().entries[TOPIC].topic.logs[ROOT].segments[-1]
 
     def open_and_seal() -> Iterator[Step]:
+        """Yield the steps that request a segment, confirm two of its disks, and seal it."""
         yield (arrival("f1", m.OpenSegment(next(requests), TOPIC, b"key", frozenset())),)
         for proposal in vnode().proposals.values():
             for disk in proposal.head.replicas[:2]:
@@ -246,6 +254,7 @@ def _vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
 
 
 def _long_vnode_life(layout: Layout, state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield the short workload, and then hundreds of commits and a restart."""
     yield from _vnode_life(layout, state)
     for number in range(10, 10 + LONG_COMMITS):
         yield (commit("q1", number, "g"),)
@@ -257,12 +266,14 @@ ADD_VNODE = arrival("f1", m.Forward(RequestId("p1", 1), m.AddVnode(VnodeId("v2")
 
 
 def _handing_over(_layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield the workload of a vnode that hands its topic over to a new vnode."""
     yield (Start(0),)
     yield (commit("q1", 1, "g"),)
     yield (ADD_VNODE,)
 
 
 def _joining(layout: Layout, _state: Callable[[], Node]) -> Iterator[Step]:
+    """Yield the workload of a new vnode, which gets its topic from the reference's v1."""
     _, sends = roles_in(layout.revision).step(first_nodes(layout)["v1"], ADD_VNODE)
     yield (Start(0),)
     yield tuple(arrival("v1", message) for _, message in sends if isinstance(message, m.Handover))
