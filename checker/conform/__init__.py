@@ -11,6 +11,6 @@ is confirmed by a second run, and `shrinking` removes the steps that it does not
 3. `session` makes the calls of one run, as `messages` of protocol 1. `turns` checks one call,
 message by message, against all `ways` in which the reference allows it to go.
 
-4. `mismatches` describes the first message that is not allowed, and its clause. `known_failures`
+4. `mismatches` describes the first message that is not allowed, and its rule. `known_failures`
 compares failures with the expected ones, and `reports` presents them.
 """

@@ -1,4 +1,8 @@
-"""Draws the arguments of each call of a random scenario."""
+"""Draws the arguments of each call of a random scenario.
+
+The `Walker` knows the reference's state, so most arguments name things that exist. A few are wrong
+on purpose. For example, `record_seal` usually gets the real end of a segment, and rarely one more.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,12 @@
-"""Chooses the clause that a failed call breaks, using the state before the call.
+"""Chooses the rule that a failed call breaks, using the state before the call.
 
-`mismatches.py` suggests a clause from the field that differs. But most calls have several cases,
-each with its own clause, and the state before the call shows which case applies.
+`mismatches.py` suggests a rule from the field that differs. But most calls have several cases,
+each with its own rule, and the state before the call shows which case applies.
+
+For example, a wrong state after `forget_sealed` violates ROL-7 if the call named a segment that the
+frontend was not using, because such a call has to be ignored. The choice only labels a failure that
+is already certain. `ABSENT` stands for an entry that one side lacks. A *head* is the active segment
+of a range.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -31,9 +36,10 @@ class MismatchContext(NamedTuple):
     """The frontend's reply, if the reply was right and only the state is wrong."""
     place: str
     """The path of the first field that differs, such as `state.heads`."""
-    due: Any
+    expected: Any
     """The value that the specification allows in the first field that differs."""
-    came: Any
+    actual: Any
+    """The value that the frontend has in that field."""
 
     @property
     def metadata(self) -> Metadata:
@@ -46,108 +52,140 @@ class MismatchContext(NamedTuple):
 
 
 Clauses = Iterator[str]
-"""The ids of the clauses that a mismatch may break, the most specific first."""
+"""The ids of the rules that a mismatch may break, the most specific first."""
 
 
 def with_specific_clause(
     finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
-    """Return the mismatch with a more specific clause, if the call and its prior state give one."""
+    """Return the mismatch with a more specific rule, if the call and its prior state give one."""
     if finding.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
         return finding
-    whole = next(iter(finding.allowed), ABSENT), finding.observed
-    due, came = next(((each.before, each.after) for each in finding.places), whole)
-    it = MismatchContext(finding, before, args, reply, first_diff_path(finding.places), due, came)
-    rules = (*_general_clauses(it), *(BY_CALL[finding.op](it) if finding.op in BY_CALL else ()))
+    if finding.places:
+        expected, actual = finding.places[0].before, finding.places[0].after
+    else:
+        expected, actual = next(iter(finding.allowed), ABSENT), finding.observed
+    context = MismatchContext(
+        finding, before, args, reply, first_diff_path(finding.places), expected, actual
+    )
+    rules = (
+        *_general_clauses(context),
+        *(BY_CALL[finding.op](context) if finding.op in BY_CALL else ()),
+    )
     return replace(finding, clause=rules[0], clause_of_place=finding.clause) if rules else finding
 
 
-def _general_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clauses that a mismatch may break whichever call it occurs in."""
+def _general_clauses(context: MismatchContext) -> Clauses:
+    """Yield the rules that a mismatch may break whichever call it occurs in."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
-    is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
-    if is_seal and it.finding.op not in sealing:
+    sent = context.actual
+    is_seal = isinstance(sent, CommandEffect) and isinstance(sent.command, SealSegment)
+    if is_seal and context.finding.op not in sealing:
+        # Only a fence's answer gives the length for a seal, and this call has none.
         yield "ROL-3"
-    if it.place.startswith("state.view.ranges.parents"):
+    if context.place.startswith("state.view.ranges.parents"):
+        # The ancestors of a range are wrong.
         yield "RNG-12"
 
 
-def _produce_clauses(it: MismatchContext) -> Clauses:
-    """Yield the ids of the clauses that a mismatch in a produce may break, the best first."""
-    options = it.before.options
-    if it.place == "effect.command.replica_set" and isinstance(it.finding.observed, CommandEffect):
-        chosen = getattr(it.finding.observed.command, "replica_set", ())
+def _produce_clauses(context: MismatchContext) -> Clauses:
+    """Yield the ids of the rules that a mismatch in a produce may break, the best first."""
+    options = context.before.options
+    if context.place == "effect.command.replica_set" and isinstance(
+        context.finding.observed, CommandEffect
+    ):
+        chosen = getattr(context.finding.observed.command, "replica_set", ())
         if not {*chosen} <= {*options.brokers}:
+            # It chose a broker that is not among the current ones.
             yield "PLC-15"
+        # It ranked the brokers wrongly, or spread them wrongly over failure domains.
         yield "PLC-6" if options.spread_by is None else "PLC-8"
-    if it.place == "state.heads" and isinstance(it.due, Head) and it.came is ABSENT:
-        yield "ROL-12" if it.due.bytes >= options.segment_max_bytes else "PRD-33"
-    if it.place == "state.heads.bytes":
+    if (
+        context.place == "state.heads"
+        and isinstance(context.expected, Head)
+        and context.actual is ABSENT
+    ):
+        # It dropped a full segment before its fence, or did not cache a new one.
+        yield "ROL-12" if context.expected.bytes >= options.segment_max_bytes else "PRD-33"
+    if context.place == "state.heads.bytes":
         yield "PRD-26"
-    if it.place == "state.offsets" and isinstance(it.reply, Refusal):
-        refused = "PRD-22" if it.reply.name == "sealed" else "PRD-28"
-        yield refused if it.finding.op == "produce" else "PRD-17"
-    if it.place == "reply" and isinstance(it.due, Produced):
+    if context.place == "state.offsets" and isinstance(context.reply, Refusal):
+        # The next offset is wrong after a `sealed` refusal, another error, or a failed plan.
+        refused = "PRD-22" if context.reply.name == "sealed" else "PRD-28"
+        yield refused if context.finding.op == "produce" else "PRD-17"
+    if context.place == "reply" and isinstance(context.expected, Produced):
+        # The produce should have succeeded, with the primary's offsets.
         yield "PRD-19"
 
 
-def _adopt_clauses(it: MismatchContext) -> Clauses:
+def _adopt_clauses(context: MismatchContext) -> Clauses:
     """Yield PRD-24 if `adopt_offsets` names a segment that the frontend does not append to."""
-    head = it.before.heads.get(it.args["range"])
-    if head is None or head.id != it.args["segment"]:
+    head = context.before.heads.get(context.args["range"])
+    if head is None or head.id != context.args["segment"]:
         yield "PRD-24"
 
 
-def _seal_clauses(it: MismatchContext) -> Clauses:
-    """Yield the ids of the clauses that a wrong `record_seal` or `record_fence` may break."""
-    roll = it.args["roll"]
-    segment = it.metadata.segments.get(roll.segment_id)
-    if it.place == "effect.command.length":
-        is_from_a_start = it.came == it.args["end_offset"] - roll.start_offset
+def _seal_clauses(context: MismatchContext) -> Clauses:
+    """Yield the ids of the rules that a wrong `record_seal` or `record_fence` may break."""
+    roll = context.args["roll"]
+    segment = context.metadata.segments.get(roll.segment_id)
+    if context.place == "effect.command.length":
+        # The length counts from the start in the view, which may differ from the roll's.
+        is_from_a_start = context.actual == context.args["end_offset"] - roll.start_offset
         yield "ROL-9" if is_from_a_start else "ROL-3"
-    if it.place == "effect" and isinstance(it.due, CommandEffect):
+    if context.place == "effect" and isinstance(context.expected, CommandEffect):
+        # It did not send the seal, for a segment that its view lacks or lists.
         yield "ROL-27" if segment is None else "ROL-25"
     is_sealed = segment is not None and segment.state is State.SEALED
-    if it.finding.op == "record_fence" and is_sealed:
+    if context.finding.op == "record_fence" and is_sealed:
+        # The view already has the seal, so the call should only have cleaned up.
         yield "ROL-26"
-    if it.place.startswith(("state.heads", "state.rolling")):
+    if context.place.startswith(("state.heads", "state.rolling")):
+        # It applied only a part of the seal.
         yield "ROL-5"
-    if it.place == "state.offsets":
+    if context.place == "state.offsets":
         yield "ROL-6"
 
 
-def _clauses_for_forget_sealed(it: MismatchContext) -> Clauses:
+def _clauses_for_forget_sealed(context: MismatchContext) -> Clauses:
     """Yield ROL-7 if `forget_sealed` names a segment that is neither the head nor being rolled."""
-    range_id, segment_id = it.args["range"], it.args["segment"]
-    head, roll = it.before.heads.get(range_id), it.before.rolling.get(range_id)
+    range_id, segment_id = context.args["range"], context.args["segment"]
+    head, roll = context.before.heads.get(range_id), context.before.rolling.get(range_id)
     if segment_id not in {head and head.id, roll and roll.segment_id}:
         yield "ROL-7"
 
 
-def _active_roll_clauses(it: MismatchContext) -> Clauses:
+def _active_roll_clauses(context: MismatchContext) -> Clauses:
     """Yield ROL-23 if the range given to `active_roll` has an active segment in the view."""
-    if active_segment(it.metadata, it.args["range"]) is not None:
+    if active_segment(context.metadata, context.args["range"]) is not None:
         yield "ROL-23"
 
 
-def _request_rolls_clauses(it: MismatchContext) -> Clauses:
-    """Yield the clause that explains wrong pending rolls after `request_rolls`."""
-    if it.differs_in("state.rolling"):
-        is_owed = any(each.range_id in it.before.rolling for _, each in it.args["segments"])
-        is_missing = any(each.after is ABSENT for each in it.finding.places)
+def _request_rolls_clauses(context: MismatchContext) -> Clauses:
+    """Yield the rule that explains wrong pending rolls after `request_rolls`."""
+    if context.differs_in("state.rolling"):
+        is_owed = any(
+            each.range_id in context.before.rolling for _, each in context.args["segments"]
+        )
+        is_missing = any(each.after is ABSENT for each in context.finding.places)
+        # It replaced a pending roll, or else did not note a requested one.
         yield "ROL-13" if is_owed and not is_missing else "ROL-15"
 
 
-def _stale_head_clauses(it: MismatchContext) -> Clauses:
-    """Yield the ids of the clauses that a wrong `drop_stale_active_segments` may break."""
-    kept = (each.after for each in it.finding.places if each.before is ABSENT)
-    if any(isinstance(each, Head) and _has_expired(it.metadata, each) for each in kept):
+def _stale_head_clauses(context: MismatchContext) -> Clauses:
+    """Yield the ids of the rules that a wrong `drop_stale_active_segments` may break."""
+    kept = (each.after for each in context.finding.places if each.before is ABSENT)
+    if any(isinstance(each, Head) and _has_expired(context.metadata, each) for each in kept):
         yield "RFR-36"
-    if it.place.startswith(("state.heads", "state.offsets")):
-        if any(rolling.is_sealed(it.before, head.id) for head in it.before.heads.values()):
+    if context.place.startswith(("state.heads", "state.offsets")):
+        if any(
+            rolling.is_sealed(context.before, head.id) for head in context.before.heads.values()
+        ):
             yield "RFR-12"
-        yield "RFR-14" if it.came is ABSENT else "RFR-13"
-    if it.place == "state.rolling" and it.came is ABSENT:
+        # It dropped a segment that its view only lacks, or kept that of a retired range.
+        yield "RFR-14" if context.actual is ABSENT else "RFR-13"
+    if context.place == "state.rolling" and context.actual is ABSENT:
+        # It dropped the roll of a segment that its view has not seen yet.
         yield "RFR-16"
 
 
@@ -157,50 +195,65 @@ def _has_expired(metadata: Metadata, head: Head) -> bool:
     return head.id not in listed and any(each > head.id for each in listed)
 
 
-def _clauses_for_replay_journal(it: MismatchContext) -> Clauses:
+def _clauses_for_replay_journal(context: MismatchContext) -> Clauses:
     """Yield RFR-9 if the frontend stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
     command.
     """
-    view = it.before.view
-    for command in it.args["commands"] if it.place.startswith("state.view") else ():
+    if not context.place.startswith("state.view"):
+        return
+    view = context.before.view
+    for command in context.args["commands"]:
         after, reply = vnodes.command(view, command)
         if isinstance(reply, Refusal):
-            shown = getattr(it.finding.observed, "view", None)
-            is_there = shown is not None and {*shown.segments} == {*vnodes.merged(view).segments}
-            yield from ["RFR-9"] if is_there else []
+            reported_view = getattr(context.finding.observed, "view", None)
+            has_stopped_here = reported_view is not None and {*reported_view.segments} == {
+                *vnodes.merged(view).segments
+            }
+            if has_stopped_here:
+                yield "RFR-9"
             return
         view = after
 
 
-def _unrecovered_clauses(it: MismatchContext) -> Clauses:
+def _unrecovered_clauses(context: MismatchContext) -> Clauses:
     """Yield RFR-22 if a range is wrongly not marked as unrecovered, RFR-23 if wrongly marked."""
-    if it.place == "state.unrecovered":
-        yield "RFR-22" if it.came is ABSENT else "RFR-23"
+    if context.place == "state.unrecovered":
+        yield "RFR-22" if context.actual is ABSENT else "RFR-23"
 
 
-def _read_clauses(it: MismatchContext) -> Clauses:
-    """Yield the ids of the clauses that a mismatch in a read may break, the best first."""
-    page, most = it.finding.observed, it.args.get("max")
+def _read_clauses(context: MismatchContext) -> Clauses:
+    """Yield the ids of the rules that a mismatch in a read may break, the best first."""
+    page, max_records = context.finding.observed, context.args.get("max")
     records = getattr(page, "records", ())
-    if most is not None and len(records) > most:
+    if max_records is not None and len(records) > max_records:
         yield "RDG-9"
-    own = it.metadata.ranges.get(it.args["range"])
-    sources = (*(own.parents if own else ()), it.args["range"])
-    if isinstance(it.came, Record) and it.due is ABSENT:
-        yield from _past_edge_clauses(it, sources, it.came.offset or 0)
-    if isinstance(it.due, Skip) and it.due.offsets is None:
+    listed_range = context.metadata.ranges.get(context.args["range"])
+    # A read goes through the range's ancestors, and then the range itself.
+    sources = (*(listed_range.parents if listed_range else ()), context.args["range"])
+    if isinstance(context.actual, Record) and context.expected is ABSENT:
+        yield from _past_edge_clauses(context, sources, context.actual.offset or 0)
+    if isinstance(context.expected, Skip) and context.expected.offsets is None:
+        # The page should have reported a loss of unknown size.
         yield "RDG-23"
     cursor = getattr(page, "cursor", None)
-    if it.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
-        is_stuck = _cursor_or_start(cursor) <= _cursor_or_start(it.args["cursor"])
-        yield from ["RDG-27"] if is_stuck else []
-    if it.finding.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
-        yield from ["RDG-18"] if _cursor_or_start(it.args["cursor"]).source < len(sources) else []
-    missed = it.due if isinstance(it.due, Record) else next(iter(getattr(it.due, "records", ())), 0)
+    if context.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
+        is_stuck = _cursor_or_start(cursor) <= _cursor_or_start(context.args["cursor"])
+        if is_stuck:
+            yield "RDG-27"  # An empty page of a history still advances the cursor.
+    if context.finding.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
+        began_in_a_source = _cursor_or_start(context.args["cursor"]).source < len(sources)
+        if began_in_a_source:
+            yield "RDG-18"  # A consumer that has caught up stays in the last source.
+    # The first record that it should have returned, if the difference is about records.
+    missed = (
+        context.expected
+        if isinstance(context.expected, Record)
+        else next(iter(getattr(context.expected, "records", ())), 0)
+    )
     if isinstance(missed, Record) and not isinstance(page, Refusal):
-        yield from _missed_record_clauses(it, sources, records, missed.offset or 0)
+        yield from _missed_record_clauses(context, sources, records, missed.offset or 0)
 
 
 def _cursor_or_start(cursor: object) -> Cursor:
@@ -208,31 +261,37 @@ def _cursor_or_start(cursor: object) -> Cursor:
     return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # an `Offset` is an int
 
 
-def _listed_segments(it: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:
+def _listed_segments(context: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:
     """Return the segments that the frontend's view lists for these ranges."""
-    return [segment for each in sources for _, segment in segments_of(it.metadata, each)]
+    return [segment for each in sources for _, segment in segments_of(context.metadata, each)]
 
 
-def _past_edge_clauses(it: MismatchContext, sources: tuple[RangeId, ...], offset: int) -> Clauses:
+def _past_edge_clauses(
+    context: MismatchContext, sources: tuple[RangeId, ...], offset: int
+) -> Clauses:
     """Yield RDG-6 if `offset` is where a sealed segment of the ranges `sources` ends."""
-    if any(edge_of(each) == offset for each in _listed_segments(it, sources)):
+    if any(edge_of(each) == offset for each in _listed_segments(context, sources)):
         yield "RDG-6"
 
 
 def _missed_record_clauses(
-    it: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
+    context: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
 ) -> Clauses:
-    """Yield the clauses that explain why a read missed the record at the offset `missed`.
+    """Yield the rules that explain why a read missed the record at the offset `missed`.
 
     That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap.
     """
-    start = it.args.get("offset", _cursor_or_start(it.args.get("cursor")).offset)
-    stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])
-    segments = _listed_segments(it, sources)
-    if any(e.length == 0 and stands <= e.start_offset <= missed for e in segments):
+    start = context.args.get("offset", _cursor_or_start(context.args.get("cursor")).offset)
+    stopped_at = max(
+        [start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)]
+    )
+    segments = _listed_segments(context, sources)
+    if any(
+        segment.length == 0 and stopped_at <= segment.start_offset <= missed for segment in segments
+    ):
         yield "RDG-5"
-    if stands < missed and any(
-        each.start_offset == missed for each in _listed_segments(it, sources)
+    if stopped_at < missed and any(
+        each.start_offset == missed for each in _listed_segments(context, sources)
     ):
         yield "RDG-4"
 

@@ -1,6 +1,10 @@
 """The interface and the errors of a channel, the connection to an adapter.
 
 The harness and the adapter alternate: each sends one message and waits for the other's.
+
+An *adapter* is the program that connects the frontend under test to this harness. For example, the
+harness sends the call `produce`, the adapter requests an append, the harness answers that request,
+and the adapter replies to the call. All that is one `exchange`.
 """
 
 from collections.abc import Callable, Iterable
@@ -110,8 +114,8 @@ class InProcess:
         except Exception as error:
             if (rule := as_rule_error(error)) is not None:
                 raise rule from error
-            said = f"the adapter raised {type(error).__name__}: {error}"
-            raise ChannelError("error/exit", said) from error
+            reason = f"the adapter raised {type(error).__name__}: {error}"
+            raise ChannelError("error/exit", reason) from error
         if reply is None:
             raise ChannelError("error/exit", "the adapter answered nothing")
         return reuse_expected(reply, due)

@@ -1,7 +1,11 @@
-"""Holds a frontend to its choice where the specification allows a reading in all calls or in none.
+"""Checks that a frontend makes the same choice in all calls, where it has to choose once.
 
-The document lets a frontend lack some safeguards of the reference. A frontend that has one in some
-calls only would pass if each call were judged alone, so a scenario remembers what it has shown.
+A *reading* is an alternative behaviour that the specification allows, such as lacking a safeguard
+of the reference. Some readings must be followed always or never. A frontend that follows one in its
+first call and not in its second would pass if each call were checked alone.
+
+So each possible state carries `choices`, a set of (reading, is followed) pairs. A behaviour that
+would put both (r, True) and (r, False) into that set is not allowed.
 """
 
 from collections.abc import Callable, Iterable
@@ -22,19 +26,22 @@ ALL_OR_NOTHING = tuple(each for each in READINGS if each.is_all_or_nothing)
 
 def consistent_behaviours(
     allowed: Iterable[Behaviour],
-    asked: CallInput,
-    branch: PossibleState,
+    call: CallInput,
+    state: PossibleState,
     world: Backend,
-    foresee: Foresee,
+    predict: Foresee,
 ) -> list[Behaviour]:
     """Return the allowed behaviours that fit a frontend's earlier choices, with its new ones."""
-    found = [each._replace(choices=branch.choices) if branch.choices else each for each in allowed]
+    behaviours = [
+        each._replace(choices=state.choices) if state.choices else each for each in allowed
+    ]
     for reading in ALL_OR_NOTHING:
-        if reading.may_affect(asked.operation.name, branch.front):
-            ends = _ends_by_choice(reading.function, asked, branch.front, world, foresee)
-            chosen = [_with_choice(each, reading.function, ends) for each in found]
-            found = [each for each in chosen if len(dict(each.choices)) == len(each.choices)]
-    return found
+        if reading.may_affect(call.operation.name, state.front):
+            ends = _ends_by_choice(reading.function, call, state.front, world, predict)
+            chosen = [_with_choice(each, reading.function, ends) for each in behaviours]
+            # The dict is smaller than the set if a reading is both followed and not followed.
+            behaviours = [each for each in chosen if len(dict(each.choices)) == len(each.choices)]
+    return behaviours
 
 
 Ends = list[tuple[bool, Frontend]]
@@ -43,21 +50,25 @@ Ends = list[tuple[bool, Frontend]]
 
 def _ends_by_choice(
     reading: Callable[..., object],
-    asked: CallInput,
-    front: Frontend,
+    call: CallInput,
+    frontend: Frontend,
     world: Backend,
-    foresee: Foresee,
+    predict: Foresee,
 ) -> Ends:
     """Run a call with each combination of readings, and return the states in which it ends."""
-    op = asked.operation.name
-    ends = [(False, foresee(asked, front, world).front)]
-    for chosen in alternative_sets(op, front):
-        other = asked._replace(operation=with_free_choices(op, chosen).operation)
-        ends.append((reading in chosen, foresee(other, front, world).front))
+    op = call.operation.name
+    ends = [(False, predict(call, frontend, world).front)]
+    for chosen in alternative_sets(op, frontend):
+        other = call._replace(operation=with_free_choices(op, chosen).operation)
+        ends.append((reading in chosen, predict(other, frontend, world).front))
     return ends
 
 
-def _with_choice(way: Behaviour, reading: Callable[..., object], ends: Ends) -> Behaviour:
+def _with_choice(behaviour: Behaviour, reading: Callable[..., object], ends: Ends) -> Behaviour:
     """Return a behaviour with its choice about a reading, if only one choice leads to its state."""
-    possible = {(reading, is_followed) for is_followed, end in ends if end == way.front}
-    return way._replace(choices=way.choices | possible) if len(possible) == 1 else way
+    possible = {(reading, is_followed) for is_followed, end in ends if end == behaviour.front}
+    return (
+        behaviour._replace(choices=behaviour.choices | possible)
+        if len(possible) == 1
+        else behaviour
+    )

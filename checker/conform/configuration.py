@@ -48,8 +48,8 @@ class AdapterSpec:
         """
         ways = [bool(self.argv), self.address is not None, self.reference]
         if sum(ways) != 1:
-            said = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
-            raise CommandError(said)
+            reason = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
+            raise CommandError(reason)
         if self.reference:
             adapter = reference_adapter(repairs=self.repairs)
             return lambda: InProcess(adapter, limits.effects)
@@ -172,27 +172,29 @@ def read_configuration(path: Path) -> dict[str, Any]:
         content = read_toml(path)
     except UnreadableError as error:
         raise CommandError(error.with_location(path)) from None
-    found: dict[str, Any] = {}
+    options: dict[str, Any] = {}
     for key, given in sorted(content.items()):
         if key not in KEYS:
-            said = unknown("setting", key, KEYS, "malachi-model conform run --help")
-            raise CommandError(f"{path}: {said}")
+            reason = unknown("setting", key, KEYS, "malachi-model conform run --help")
+            raise CommandError(f"{path}: {reason}")
         option, kind = KEYS[key]
-        if option in found:
+        if option in options:
             other = next(name for name in KEYS if KEYS[name] == KEYS[key])
             raise CommandError(f"{path}: {key} is another name for {other}: leave it out")
         value: Any = [given] if kind is list and is_one_item(option, given) else given
-        if wrong := unmet_requirement(option, kind, value):
+        if requirement := unmet_requirement(option, kind, value):
             example = f", such as {EXAMPLES[key]}" if kind is list else ""
-            raise CommandError(f"{path}: {key} is {given!r:.200}, and has to be {wrong}{example}")
+            raise CommandError(
+                f"{path}: {key} is {given!r:.200}, and has to be {requirement}{example}"
+            )
         if option in PATHS:
             paths = [path.parent / each for each in (value if kind is list else [value])]
-            found[option] = tuple(paths) if kind is list else paths[0]
+            options[option] = tuple(paths) if kind is list else paths[0]
         else:
-            found[option] = tuple(value) if kind is list else value
-    if "argv" in found:
-        found["folder"] = working_directory(found["argv"], path.parent)
-    return found
+            options[option] = tuple(value) if kind is list else value
+    if "argv" in options:
+        options["folder"] = working_directory(options["argv"], path.parent)
+    return options
 
 
 def is_one_item(option: str, value: object) -> bool:

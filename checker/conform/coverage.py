@@ -1,6 +1,6 @@
-"""Measures what the suite covers: clauses, functions, error names, and answers to effects.
+"""Measures what the suite covers: rules, functions, error names, and answers to effects.
 
-A clause is covered if a scenario cites it. Everything else is taken from the messages exchanged
+A rule is covered if a scenario cites it. Everything else is taken from the messages exchanged
 when the reference plays the scenarios, so nothing counts as covered merely because its name appears
 somewhere.
 """
@@ -24,7 +24,7 @@ WIDTH = 95
 
 @dataclass(frozen=True, slots=True)
 class SuiteCoverage:
-    """Which items of one kind (such as clauses) exist, and which of them the scenarios test."""
+    """Which items of one kind (such as rules) exist, and which of them the scenarios test."""
 
     kind: str
     wanted: tuple[str, ...]
@@ -43,7 +43,7 @@ class SuiteCoverage:
 
 
 def measure_coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
-    """Play scenarios on the reference; return the clauses, calls, errors and answers covered."""
+    """Play scenarios on the reference; return the rules, calls, errors and answers covered."""
     played = tuple(scenarios)
     cited = frozenset(clause for scenario in played for clause in scenario.clauses)
     ops = frozenset(op for scenario in played for op in scenario.ops)

@@ -2,6 +2,8 @@
 
 The tests with such inputs form the profile `defensive`. A careful frontend refuses these inputs. A
 frontend that accepts them harms no client, so an adapter may opt out.
+
+For example, a step that registers a segment without replicas is dropped.
 """
 
 from dataclasses import replace

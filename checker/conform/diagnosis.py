@@ -1,7 +1,7 @@
 """Uses the shipped defective frontends to find one defect that explains several failures.
 
 A defective frontend is the reference with one seeded defect. One defect shows in many calls and
-breaks many clauses. So each failing run is replayed against the defective frontends: if one sends
+breaks many rules. So each failing run is replayed against the defective frontends: if one sends
 the same wrong message there, it has the same defect. The module also finds the scenario that
 catches each defective frontend.
 """
@@ -40,8 +40,11 @@ def find_shared_defects(results: Iterable[suite_run.ScenarioResult], level: Leve
     """
     results = tuple(results)
     bugs, seeded = find_known_bugs(results), find_seeded_defects(shortest_runs(results), level)
-    wider = {defect for key, defect in seeded.items() if key not in bugs}
-    return {**seeded, **{key: bug for key, bug in bugs.items() if seeded.get(key) not in wider}}
+    preferred_defects = {defect for key, defect in seeded.items() if key not in bugs}
+    return {
+        **seeded,
+        **{key: bug for key, bug in bugs.items() if seeded.get(key) not in preferred_defects},
+    }
 
 
 def find_known_bugs(results: Iterable[suite_run.ScenarioResult]) -> Mistakes:
@@ -52,6 +55,7 @@ def find_known_bugs(results: Iterable[suite_run.ScenarioResult]) -> Mistakes:
             names.setdefault(failure.finding.key, set()).add(failure.finding.bug)
     found = {}
     for key, (name, *others) in names.items():
+        # An empty name stands for a failure that no known bug explains.
         if name and not others:
             text = f"{BUGS[name].title}, as in Malachi's bug {name}"
             found[key] = SharedDefect(name, text, SYMPTOMS[name].clause)
@@ -119,12 +123,12 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
     """
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
-    telling = [each for each in scenarios if each.ops & broker.calls.keys()]
+    relevant = [each for each in scenarios if each.ops & broker.calls.keys()]
     for level in LEVELS[1:]:
-        found = catching_scenarios(broker, bench, telling, level)
+        found = catching_scenarios(broker, bench, relevant, level)
         first = min(found, key=lambda each: (each.calls, each.scenario), default=None)
         if first is not None:
-            scenario = next(each for each in telling if each.id == first.scenario)
+            scenario = next(each for each in relevant if each.id == first.scenario)
             return replace(first, shrunk=shrunk_call_count(broker, bench, scenario, level))
     return None
 
@@ -132,8 +136,8 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
 def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
     """Return whether a run detects the defect of a faulty frontend.
 
-    Usually that means that the run fails. If the frontend only leaves a hole of the protocol open,
-    the run must report that hole as open.
+    Usually that means that the run fails. If the frontend only leaves a bug of the protocol open,
+    the run must report that bug as open.
     """
     if broker.hole:
         return played.holes.get(broker.hole) is False

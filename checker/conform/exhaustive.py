@@ -9,6 +9,10 @@ If the adapter can load states, each start state is loaded into it. If it can al
 frontend), each state is loaded only once. Any other adapter is led to the start state by the
 shortest sequence of calls after `open`. Transitions that cannot be played are counted by reason,
 and never skipped silently.
+
+A *scope* is a small cluster that the model checker searches completely. For example, if three calls
+start in the same state there, the scenario loads that state as `base`, and makes each call on a
+fresh copy of it. A *view* is a frontend's cached copy of the control plane's metadata.
 """
 
 import hashlib
@@ -70,12 +74,13 @@ class Transition:
     """The replies to the call's reads, in order."""
 
     def __str__(self) -> str:
-        # Lists of known failures hold the names, so a field that came later shows only when set.
+        # Users' lists of known failures contain hashes of this text, so it has to stay stable.
+        # These fields are therefore left out while they have their default values.
         before = shown(self.before).replace(f", durable={shown(Map())}, closed={shown(Map())}", "")
         for name, default in {"guessed": frozenset(), **UNREAD}.items():
             before = before.replace(f", {name}={shown(default)}", "")
-        said = f"{self.op} {before} {shown(self.args)} {shown(self.heard)}"
-        return f"{said} {shown(self.read)}" if self.read else said
+        text = f"{self.op} {before} {shown(self.args)} {shown(self.heard)}"
+        return f"{text} {shown(self.read)}" if self.read else text
 
     @property
     def name(self) -> str:
@@ -101,6 +106,7 @@ UNLEARNT = frozenset({"open", "journal"})
 
 def transition_of(event: Event) -> Transition:
     """Convert a call that the search observed into a `Transition` that can be replayed."""
+    # A command's arguments are (view, command), and its answer is (new view, reply).
     heard = tuple(
         Heard(answer[1], view_change(asked[0], asked[1], answer[0]))
         for kind, asked, answer in event.effects
@@ -223,8 +229,8 @@ class Exhaustive:
         It also says why any transitions are left out.
         """
         reasons = "".join(f"; {count:,} left out: {why}" for why, count in self.reasons.items())
-        said = f"{self.covered:,} of {self.total:,} transitions{reasons}"
-        return f"{self.scope} ({self.hash}): {said}"
+        text = f"{self.covered:,} of {self.total:,} transitions{reasons}"
+        return f"{self.scope} ({self.hash}): {text}"
 
 
 def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
@@ -232,19 +238,24 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
     found = read_edge_cases() if scope == EDGES else collect_calls(scope)
     wanted = frozenset(profiles)
     left_out: list[LeftOut] = []
-    ways = paths_from_open(found)
+    paths = paths_from_open(found)
     groups: dict[Frontend, list[Transition]] = {}
-    for one in found.transitions:
-        why = why_untestable(one, welcome, wanted, ways)
+    for transition in found.transitions:
+        why = why_untestable(transition, welcome, wanted, paths)
         if why:
-            left_out.append(LeftOut(one, why))
+            left_out.append(LeftOut(transition, why))
         else:
-            groups.setdefault(one.before, []).append(one)
-    can, world = welcome.capabilities, environment.new_backend("memory", policies=found.policies)
+            groups.setdefault(transition.before, []).append(transition)
+    capabilities, world = (
+        welcome.capabilities,
+        environment.new_backend("memory", policies=found.policies),
+    )
     scenarios = tuple(
         scenario
-        for number, several in enumerate(groups.values(), 1)
-        for scenario in scenarios_for_state(f"local-{scope}-{number}", world, several, can, ways)
+        for number, transitions in enumerate(groups.values(), 1)
+        for scenario in scenarios_for_state(
+            f"local-{scope}-{number}", world, transitions, capabilities, paths
+        )
     )
     return Exhaustive(scope, found.hash, len(found.transitions), scenarios, tuple(left_out))
 
@@ -253,133 +264,153 @@ Ways = Mapping[Frontend, tuple[Transition, ...]]
 """For each state, the shortest sequence of transitions to it from a newly opened frontend."""
 
 
-def paths_from_open(found: ScopeCalls) -> Ways:
+def paths_from_open(scope_calls: ScopeCalls) -> Ways:
     """Map each reachable frontend state to the fewest calls that lead to it after `open`."""
     leaving: dict[Frontend, list[Transition]] = {}
-    for one in found.transitions:
-        leaving.setdefault(one.before, []).append(one)
-    ways: dict[Frontend, tuple[Transition, ...]] = {
-        front: () for front in leaving if front == freshly_opened(front)
+    for transition in scope_calls.transitions:
+        leaving.setdefault(transition.before, []).append(transition)
+    paths: dict[Frontend, tuple[Transition, ...]] = {
+        frontend: () for frontend in leaving if frontend == freshly_opened(frontend)
     }
-    reached = list(ways)
-    for front in reached:  # it grows meanwhile
-        for one in leaving.get(front, ()):
-            if one.after not in ways:
-                ways[one.after] = (*ways[front], one)
-                reached.append(one.after)
-    return ways
+    # A breadth-first search, from all states that `open` gives.
+    queue = list(paths)
+    for frontend in queue:  # it grows meanwhile
+        for transition in leaving.get(frontend, ()):
+            if transition.after not in paths:
+                paths[transition.after] = (*paths[frontend], transition)
+                queue.append(transition.after)
+    return paths
 
 
-def freshly_opened(front: Frontend) -> Frontend:
-    """Return a newly opened frontend with the options and the view of `front`.
+def freshly_opened(frontend: Frontend) -> Frontend:
+    """Return a newly opened frontend with the options and the view of `frontend`.
 
-    It has an empty journal if `front` has a journal.
+    It has an empty journal if `frontend` has a journal.
     """
-    journal = None if front.journal is None else ()
-    return Frontend(front.options, front.view, journal=journal)
+    journal = None if frontend.journal is None else ()
+    return Frontend(frontend.options, frontend.view, journal=journal)
 
 
 def why_untestable(
-    one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: Ways
+    transition: Transition, welcome: Welcome, wanted: frozenset[Profile], paths: Ways
 ) -> str:
     """Return why a recorded call cannot be tested on an adapter; empty if it can."""
-    can = welcome.capabilities
+    capabilities = welcome.capabilities
     ops = (
-        required_calls(one)
-        if can.load
-        else {*required_calls(one), "open", *(each.op for each in calls_leading_to(one, ways))}
+        required_calls(transition)
+        if capabilities.load
+        else {
+            *required_calls(transition),
+            "open",
+            *(each.op for each in calls_leading_to(transition, paths)),
+        }
     )
-    if OPERATIONS[one.op].profile not in wanted:
+    if OPERATIONS[transition.op].profile not in wanted:
         return "its profile is not asked for"
     if lacking := sorted(ops - welcome.ops):
         return f"{LACKS} {lacking[0]}"
-    return why_unreachable(one, can, ways)
+    return why_unreachable(transition, capabilities, paths)
 
 
-def why_unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
+def why_unreachable(transition: Transition, capabilities: Capabilities, paths: Ways) -> str:
     """Return why an adapter cannot be put in a recorded call's start state; empty if it can."""
-    behind = () if can.load else calls_leading_to(one, ways)
-    if can.view == "log" and None in map(command_log, required_views((*behind, one))):
+    lead_in = () if capabilities.load else calls_leading_to(transition, paths)
+    if capabilities.view == "log" and None in map(
+        command_log, required_views((*lead_in, transition))
+    ):
         return "the adapter takes views as logs, and no commands lead to this one"
-    if can.position == "oracle" and len(one.before.view.ring) != 1:
+    # `oracle` means that the adapter has its own hash, while the scope was searched with Malachi's.
+    if capabilities.position == "oracle" and len(transition.before.view.ring) != 1:
         return "topics are routed by another hash there"
-    if not can.load and one.before not in ways:
+    if not capabilities.load and transition.before not in paths:
         return "no run from open leads there, and the adapter does not take states"
-    if not can.load and "oracle" in {can.placement, can.position}:
+    if not capabilities.load and "oracle" in {capabilities.placement, capabilities.position}:
         return "the adapter hashes otherwise, and does not take states"
     return ""
 
 
-def calls_leading_to(one: Transition, ways: Ways) -> tuple[Transition, ...]:
-    """Return the calls that lead from `open` to the start state of `one`; empty if unknown."""
-    return ways.get(one.before, ())
+def calls_leading_to(transition: Transition, paths: Ways) -> tuple[Transition, ...]:
+    """Return the calls that lead from `open` to a transition's start state; empty if unknown."""
+    return paths.get(transition.before, ())
 
 
-def required_views(several: Iterable[Transition]) -> Iterator[View]:
+def required_views(transitions: Iterable[Transition]) -> Iterator[View]:
     """Yield every view that must be sent to an adapter to play these transitions."""
-    for one in several:
-        yield one.before.view
-        yield from (each for _, each in one.args if isinstance(each, View))
-        yield from (each.view.view for each in one.heard if isinstance(each.view, Installed))
+    for transition in transitions:
+        yield transition.before.view
+        yield from (each for _, each in transition.args if isinstance(each, View))
+        yield from (each.view.view for each in transition.heard if isinstance(each.view, Installed))
 
 
-def required_calls(one: Transition) -> set[str]:
+def required_calls(transition: Transition) -> set[str]:
     """Return the names of the calls that an adapter must support to replay a recorded call."""
-    front = one.before
-    behind = {"journal": front.journal is not None, "unrecovered": bool(front.unrecovered)}
-    return {one.op, *(op for op, is_needed in behind.items() if is_needed)}
+    frontend = transition.before
+    needed_for_state = {
+        "journal": frontend.journal is not None,
+        "unrecovered": bool(frontend.unrecovered),
+    }
+    return {transition.op, *(op for op, is_needed in needed_for_state.items() if is_needed)}
 
 
 def scenarios_for_state(
-    name: str, world: environment.Backend, several: list[Transition], can: Capabilities, ways: Ways
+    name: str,
+    world: environment.Backend,
+    transitions: list[Transition],
+    capabilities: Capabilities,
+    paths: Ways,
 ) -> Iterator[Scenario]:
     """Yield the scenarios that test all calls that start in the same frontend state.
 
     If the adapter can load states, one scenario tests all these calls. Otherwise each call gets its
     own scenario.
     """
-    about = f"what a frontend may do in one state of a scope: {len(several)} calls"
-    if can.load:
-        yield Scenario(name, world, tuple(load_and_call_steps(several, can)), (), about)
+    about = f"what a frontend may do in one state of a scope: {len(transitions)} calls"
+    if capabilities.load:
+        yield Scenario(
+            name, world, tuple(load_and_call_steps(transitions, capabilities)), (), about
+        )
         return
-    before = calls_leading_to(several[0], ways)
-    for number, one in enumerate(several, 1):
-        begun = (before[0] if before else one).before
-        steps = (*opening_calls(begun), *map(call_step, (*before, one)))
-        log = command_log(begun.view)
-        told = () if log is None else log.commands
-        there = environment.with_plane_history(world, begun.view, told)
-        yield Scenario(f"{name}-{number}", there, steps, (), about)
+    lead_in = calls_leading_to(transitions[0], paths)
+    for number, transition in enumerate(transitions, 1):
+        initial = (lead_in[0] if lead_in else transition).before
+        steps = (*opening_calls(initial), *map(call_step, (*lead_in, transition)))
+        log = command_log(initial.view)
+        commands = () if log is None else log.commands
+        backend = environment.with_plane_history(world, initial.view, commands)
+        yield Scenario(f"{name}-{number}", backend, steps, (), about)
 
 
-def load_and_call_steps(several: list[Transition], can: Capabilities) -> Iterator[Step]:
+def load_and_call_steps(
+    transitions: list[Transition], capabilities: Capabilities
+) -> Iterator[Step]:
     """Yield steps that load one state and make each call from it.
 
     If the adapter can fork, a last step checks that the original state is unchanged.
     """
-    front = several[0].before
-    is_forked = can.fork and can.brokers > 1
+    frontend = transitions[0].before
+    is_forked = capabilities.fork and capabilities.brokers > 1
     if is_forked:
-        yield Load(BASE, front)
-    for one in several:
-        yield Fork(BROKER, BASE) if is_forked else Load(BROKER, front)
-        yield call_step(one)
+        yield Load(BASE, frontend)
+    for transition in transitions:
+        yield Fork(BROKER, BASE) if is_forked else Load(BROKER, frontend)
+        yield call_step(transition)
     if is_forked:
         yield StateCheck(BASE)
 
 
-def call_step(one: Transition) -> BrokerCall:
+def call_step(transition: Transition) -> BrokerCall:
     """Convert a recorded call into a scenario step that gets the same answers as recorded."""
     commands = (
-        Injected("command", at, heard.reply, view=heard.view) for at, heard in enumerate(one.heard)
+        Injected("command", at, heard.reply, view=heard.view)
+        for at, heard in enumerate(transition.heard)
     )
-    reads = (Injected("read", at, reply) for at, reply in enumerate(one.read))
-    return BrokerCall(BROKER, one.op, dict(one.args), (*commands, *reads), NOW)
+    reads = (Injected("read", at, reply) for at, reply in enumerate(transition.read))
+    return BrokerCall(BROKER, transition.op, dict(transition.args), (*commands, *reads), NOW)
 
 
-def opening_calls(front: Frontend) -> Iterator[BrokerCall]:
+def opening_calls(frontend: Frontend) -> Iterator[BrokerCall]:
     """Yield an `open` call with a frontend's options, then `journal` if it keeps a journal."""
-    args = plain_options(front.options) | {"view": ViewOf()}
+    args = plain_options(frontend.options) | {"view": ViewOf()}
     yield BrokerCall(BROKER, "open", args)
-    if front.journal is not None:
+    if frontend.journal is not None:
         yield BrokerCall(BROKER, "journal")

@@ -3,6 +3,12 @@
 They use the same defects as the model. If a defect is in a function that the harness calls, it
 replaces that function. If it is in the control plane, a store or a caller, the broker imitates it
 by handling their answers differently.
+
+They show that the conformance tests catch bugs. For example, `conform serve --wrong P1` serves a
+frontend whose pages are too long, and `conform run` has to fail it.
+
+A defect (`fault`) is a wrapper: it gets the correct function, and then that function's arguments.
+`Effects` has the functions by which a call reaches the control plane and the stores.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -67,7 +73,7 @@ class FaultyBroker:
     calls: Mapping[str, Run]
     """The defective implementations, by the name of the call that each replaces."""
     hole: str = ""
-    """The name of a finding, if this frontend only lacks the fix for that finding.
+    """The name of a known bug's counterexample, if this frontend only lacks the fix for it.
 
     Such a frontend follows the documented protocol, so it passes every scenario.
     """
@@ -92,7 +98,7 @@ class FaultyBroker:
         )
 
 
-# How a broker plays a fault of those around it
+# Defects of the control plane, a store or a caller, imitated inside the frontend
 
 
 def with_reply_defect(fault: Function, effects: Effects) -> Effects:
@@ -106,6 +112,7 @@ def with_view_defect(fault: Function, effects: Effects) -> Effects:
     def command(view: View, request: Command) -> tuple[View, replies.CommandReply]:
         """Send a command, and let the defect choose the view that the frontend keeps."""
         newest, reply = effects.command(view, request)
+        # The lambda stands for the correct function, which keeps the newest view.
         return fault(lambda newest, *_: newest, newest, view, request, reply), reply
 
     return Forwarder(effects, command=command)
@@ -119,8 +126,9 @@ def with_append_defect(fault: Function, effects: Effects) -> Effects:
         reply = effects.replicate(dispatch)
         if not isinstance(reply, replies.Appended):
             return reply
-        _, took = fault(lambda *_: (None, True), None, dispatch, reply.last)
-        return reply if took else replies.Failed("offset_mismatch")
+        # The lambda stands for the correct function, which accepts every successful append.
+        _, is_accepted = fault(lambda *_: (None, True), None, dispatch, reply.last)
+        return reply if is_accepted else replies.Failed("offset_mismatch")
 
     return Forwarder(effects, replicate=replicate)
 
@@ -137,11 +145,11 @@ Outside answers come from the control plane and from the stores.
 
 
 def produce_with_defect(
-    fault: Function, front: Frontend, args: Arguments, effects: Effects
+    fault: Function, frontend: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
     """Run `produce`, and let a defect change the frontend if an append fails."""
-    produced, reply = OPERATIONS["produce"].run(front, args, effects)
-    groups = producing.route(front, args["topic"], args["records"])
+    produced, reply = OPERATIONS["produce"].run(frontend, args, effects)
+    groups = producing.route(frontend, args["topic"], args["records"])
     if isinstance(reply, replies.Failed) and not isinstance(groups, replies.Refusal):
         for range_id, batch in groups:
             produced = fault(None, produced, range_id, Count(len(batch)))
@@ -149,17 +157,17 @@ def produce_with_defect(
 
 
 def seal_without_fence(
-    fault: Function, front: Frontend, args: Arguments, effects: Effects
+    fault: Function, frontend: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
     """Seal each segment that must be rolled, without a fence; the defect guesses its end."""
-    for roll in rolling.due_rolls(front):
-        end, size = fault(None, front, roll)
-        front, _ = rolling.record_seal(front, roll, end, size, args["now"], effects.command)
-    return front, ()
+    for roll in rolling.due_rolls(frontend):
+        end, size = fault(None, frontend, roll)
+        frontend, _ = rolling.record_seal(frontend, roll, end, size, args["now"], effects.command)
+    return frontend, ()
 
 
 def replay_with_defect(
-    fault: Function, front: Frontend, args: Arguments, effects: Effects
+    fault: Function, frontend: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
     """Replay a journal with the defective function `fault`.
 
@@ -171,7 +179,7 @@ def replay_with_defect(
         """Replay the commands with the defective function."""
         return fault(original, seen, commands, *tell)
 
-    return CALLS["replay_journal"].run_with(replay, front, args, effects)
+    return CALLS["replay_journal"].run_with(replay, frontend, args, effects)
 
 
 PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
@@ -192,6 +200,7 @@ def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
         if not callable(fault):
             continue
         if rule in TAKEN:
+            # The defect mishandles an answer, so it affects each call that can get one.
             kind = "replicate" if rule == "adopt_answer" else "command"
             for op, operation in OPERATIONS.items():
                 if kind in operation.effects:
@@ -205,10 +214,10 @@ def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
 
 
 def run_with_defect(
-    take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
+    take: Taking, fault: Function, run: Run, frontend: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
     """Execute the call `run` with faulty effects, which `take(fault, effects)` builds."""
-    return run(front, args, take(fault, effects))
+    return run(frontend, args, take(fault, effects))
 
 
 # Mistakes that were seen in production
@@ -217,29 +226,32 @@ def run_with_defect(
 def stall_before_empty(call: Run) -> Run:
     """[RDG-5] Wrap a read so that it returns nothing in a gap before an empty segment."""
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Read, but return nothing in a gap before an empty segment."""
-        at = read_start_position(front, args)
-        if at is None or not is_gap_before_empty_segment(front, *at):
-            return call(front, args, effects)
+        start = read_start_position(frontend, args)
+        if start is None or not is_gap_before_empty_segment(frontend, *start):
+            return call(frontend, args, effects)
         if "cursor" not in args:
-            return front, Eof()
-        return front, Page((), reading.start_position(args["cursor"]), ())
+            return frontend, Eof()
+        return frontend, Page((), reading.start_position(args["cursor"]), ())
 
     return run
 
 
-def read_start_position(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
+def read_start_position(frontend: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
     """Return the range (maybe an ancestor) and offset where a read starts; None past the last."""
     if "offset" in args:
         return args["range"], args["offset"]
-    sources, at = reading.sources_of(front, args["range"]), reading.start_position(args["cursor"])
-    return (sources[at.source], at.offset) if at.source < len(sources) else None
+    sources, start = (
+        reading.sources_of(frontend, args["range"]),
+        reading.start_position(args["cursor"]),
+    )
+    return (sources[start.source], start.offset) if start.source < len(sources) else None
 
 
-def is_gap_before_empty_segment(front: Frontend, source: RangeId, offset: Offset) -> bool:
+def is_gap_before_empty_segment(frontend: Frontend, source: RangeId, offset: Offset) -> bool:
     """Return whether an offset is in a gap between segments and the next segment is empty."""
-    listed = [one for _, one in segments_of(metadata_of(front.view, source.topic), source)]
+    listed = [one for _, one in segments_of(metadata_of(frontend.view, source.topic), source)]
     ends = [edge_of(segment) for segment in listed]
     is_served = any(
         segment.start_offset <= offset and (edge is None or offset < edge)
@@ -255,13 +267,13 @@ def hide_unknown_loss(call: Run) -> Run:
     That happens when the read moves past an ancestor range whose end is unknown.
     """
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Read, and drop the skips of unknown size from the page."""
-        front, page = call(front, args, effects)
+        frontend, page = call(frontend, args, effects)
         if isinstance(page, Page):
             known = tuple(each for each in page.skips if each.offsets is not None)
             page = replace(page, skips=known)
-        return front, page
+        return frontend, page
 
     return run
 
@@ -269,18 +281,18 @@ def hide_unknown_loss(call: Run) -> Run:
 def crash_without_replicas(call: Run) -> Run:
     """[RDG-36, PRD-30] Make a call crash on a segment whose replica set is empty."""
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Make the call, and crash where it would answer `NoReplicas`."""
-        front, reply = call(front, args, effects)
+        frontend, reply = call(frontend, args, effects)
         if reply == replies.NoReplicas():
             raise CrashError("error", "argument error: hd([])")
-        return front, reply
+        return frontend, reply
 
     return run
 
 
 def unchanged_call(call: Run) -> Run:
-    """Return the call unchanged, for a frontend whose bug is a hole in the documented protocol."""
+    """Return the call unchanged, for a frontend with a known bug of the documented protocol."""
     return call
 
 

@@ -44,10 +44,10 @@ A broker uses the hash to place replicas and to find the range of a key.
 """
 
 
-def could_explain(mistake: SharedDefect, finding: CallMismatch) -> bool:
+def could_explain(defect: SharedDefect, finding: CallMismatch) -> bool:
     """Return whether a mismatch is in a field that this wrong hash would affect."""
-    is_produced = mistake is PLACEMENT or finding.op.startswith("produce")
-    return is_produced and any(PLACES[mistake].search(each.path) for each in finding.places)
+    is_produced = defect is PLACEMENT or finding.op.startswith("produce")
+    return is_produced and any(PLACES[defect].search(each.path) for each in finding.places)
 
 
 def detect_wrong_hashes(
@@ -59,19 +59,21 @@ def detect_wrong_hashes(
     fails a short run that tests nothing else.
     """
     findings = [failure.finding for each in results for failure in each.failures]
-    for mistake, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
-        if not any(could_explain(mistake, each) for each in findings):
+    for defect, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
+        if not any(could_explain(defect, each) for each in findings):
             continue
-        scenario, welcome = Scenario(mistake.name, new_backend("raft"), steps), bench.welcome()
-        if getattr(welcome.capabilities, mistake.name) == "phash2":
-            played = tuple(e for e in steps if not isinstance(e, BrokerCall) or e.op in welcome.ops)
-            found = bench.play(scenario, played, level).finding
+        scenario, welcome = Scenario(defect.name, new_backend("raft"), steps), bench.welcome()
+        if getattr(welcome.capabilities, defect.name) == "phash2":
+            supported_steps = tuple(
+                step for step in steps if not isinstance(step, BrokerCall) or step.op in welcome.ops
+            )
+            mismatch = bench.play(scenario, supported_steps, level).finding
             if (
-                found is not None
-                and could_explain(mistake, found)
-                and found.places[0].path != "effect"
+                mismatch is not None
+                and could_explain(defect, mismatch)
+                and mismatch.places[0].path != "effect"
             ):
-                yield mistake
+                yield defect
 
 
 def _placement_steps() -> tuple[Step, ...]:
@@ -98,9 +100,13 @@ def _key_hash_steps() -> tuple[Step, ...]:
     They produce one key to each of twelve topics that have two ranges.
     """
     keys = {TopicName(key): (Record(key.encode(), b"v"),) for key in "abcdefghijkl"}
-    made = (e for t in keys for e in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq))))
+    setup = (
+        command
+        for t in keys
+        for command in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq)))
+    )
     return (
-        *(outer_event("authority_command", command=each) for each in made),
+        *(outer_event("authority_command", command=each) for each in setup),
         probes.OPEN,
         *(BrokerCall("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
     )

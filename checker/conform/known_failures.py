@@ -3,6 +3,11 @@
 Each entry has a reason and an expiry date. It tolerates one failure cause in the scenarios that it
 lists, and in every random scenario. A run fails if a failure is not listed, and also if a listed
 failure does not occur.
+
+This works like a strict `xfail`. A *cause* has three parts: the id of the violated rule, a
+*signature* such as `fail/state record_seal state.offsets` (outcome, call and field), and how the
+value differs, such as `expected a lower number, got a higher number`. An entry without a cause
+covers one scenario, and is keyed by that scenario's id.
 """
 
 from collections import Counter
@@ -62,6 +67,7 @@ class KnownFailure:
     def must_occur_in(self, scenario: Scenario) -> bool:
         """Return whether this known failure must occur in a scenario."""
         if self.scenarios is None:
+            # A tamed scenario runs without its unrealistic inputs, which the failure may need.
             return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
         return scenario.id in {self.id, *self.scenarios}
 
@@ -107,48 +113,48 @@ def read_known(path: Path) -> tuple[KnownFailure, ...]:
     )
     for key, count in Counter(each.key for each in found).items():
         if count > 1:
-            said = key if isinstance(key, str) else " ".join(part for part in key if part)
-            raise KnownError(f"{path} names {said} twice")
+            text = key if isinstance(key, str) else " ".join(part for part in key if part)
+            raise KnownError(f"{path} names {text} twice")
     return found
 
 
-def parse_entries(where: str, found: object) -> Iterator[KnownFailure]:
+def parse_entries(where: str, table: object) -> Iterator[KnownFailure]:
     """Parse one `[[known]]` table; yield its known failure, and one for each further cause."""
-    if not isinstance(found, dict) or ALSO not in found:
-        yield parse_entry(where, found)
+    if not isinstance(table, dict) or ALSO not in table:
+        yield parse_entry(where, table)
         return
-    shared = {name: value for name, value in found.items() if name != ALSO}
-    if not isinstance(found[ALSO], list):
+    shared = {name: value for name, value in table.items() if name != ALSO}
+    if not isinstance(table[ALSO], list):
         raise KnownError(f"{where}: {ALSO} must be a list")
     yield parse_entry(where, shared)
-    for each in found[ALSO]:
-        if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
+    for further in table[ALSO]:
+        if not isinstance(further, dict) or further.keys() - {SCENARIOS} != set(OF_ALSO):
             raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
-        entry = {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each}
+        entry = {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **further}
         yield parse_entry(where, entry)
 
 
-def parse_entry(where: str, found: object) -> KnownFailure:
+def parse_entry(where: str, table: object) -> KnownFailure:
     """Validate the fields of one known failure and return it. Raises KnownError."""
-    if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
+    if not isinstance(table, dict) or table.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
         raise KnownError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
-    if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
+    if 0 < len(table.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
         raise KnownError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
-    until = found["until"]
+    until = table["until"]
     if type(until) is not date:
         raise KnownError(f"{where}: until must be a date such as 2027-01-31")
-    for name in found.keys() - {"until", SCENARIOS}:
-        if not isinstance(found[name], str) or not (found[name] or name == "clause"):
+    for name in table.keys() - {"until", SCENARIOS}:
+        if not isinstance(table[name], str) or not (table[name] or name == "clause"):
             raise KnownError(f"{where}: {name} must be a non-empty string")
-    if SCENARIOS not in found:
-        return KnownFailure(**found)
-    names = found[SCENARIOS]
+    if SCENARIOS not in table:
+        return KnownFailure(**table)
+    names = table[SCENARIOS]
     if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
         raise KnownError(f"{where}: {SCENARIOS} must be a list of names")
-    if "rule" not in found:
+    if "rule" not in table:
         raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
-    own = [] if found["id"].startswith(WALK) else [found["id"]]
-    return KnownFailure(**{**found, SCENARIOS: frozenset(names + own)})
+    own = [] if table["id"].startswith(WALK) else [table["id"]]
+    return KnownFailure(**{**table, SCENARIOS: frozenset(names + own)})
 
 
 def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
@@ -163,8 +169,8 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
 def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
     """Return the known failure that covers a mismatch, or None.
 
-    An entry without `scenarios` also matches if it names the general clause for the wrong field
-    instead of the specific clause.
+    An entry without `scenarios` also matches if it names the general rule for the wrong field
+    instead of the specific rule.
     """
     for key in (finding.own_key, finding.key):
         if key in known:
@@ -194,8 +200,8 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
     if today > entry.until:
         return CheckedResult(result, entry, expiry_message(entry), result.failures)
     if seen != entry.signature:
-        said = f"fails otherwise than known: {seen or result.outcome}"
-        return CheckedResult(result, entry, said, result.failures)
+        text = f"fails otherwise than known: {seen or result.outcome}"
+        return CheckedResult(result, entry, text, result.failures)
     return CheckedResult(result, entry)
 
 
@@ -213,22 +219,23 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
     Also complain if a cause that is listed for this scenario no longer occurs.
     """
-    entries = [(each, matching_entry(each.finding, known)) for each in result.failures]
-    found = [entry for _, entry in entries if entry is not None]
-    first = next(iter(found), None)
-    unknown = tuple(each for each, entry in entries if entry is None)
+    entries = [(failure, matching_entry(failure.finding, known)) for failure in result.failures]
+    matched = [entry for _, entry in entries if entry is not None]
+    first = next(iter(matched), None)
+    unknown = tuple(failure for failure, entry in entries if entry is None)
+    # A result can lack both a pass and a failure, for example if the scenario is unsupported.
     if unknown or (result.outcome != "pass" and not entries):
         outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
         return CheckedResult(result, first, outcome, unknown)
-    for each, entry in entries:
+    for failure, entry in entries:
         if entry is not None and not entry.is_tolerated_in(result.scenario.id):
-            return CheckedResult(result, entry, ELSEWHERE, (each,))
+            return CheckedResult(result, entry, ELSEWHERE, (failure,))
         if entry is not None and today > entry.until:
-            return CheckedResult(result, entry, expiry_message(entry), (each,))
+            return CheckedResult(result, entry, expiry_message(entry), (failure,))
     for entry in known.values():
-        if entry.must_occur_in(result.scenario) and entry not in found:
-            said = f"no longer shows {entry.signature}, a known failure"
-            return CheckedResult(result, entry, PASSES if result.outcome == "pass" else said)
+        if entry.must_occur_in(result.scenario) and entry not in matched:
+            text = f"no longer shows {entry.signature}, a known failure"
+            return CheckedResult(result, entry, PASSES if result.outcome == "pass" else text)
     return CheckedResult(result, first)
 
 
@@ -241,7 +248,7 @@ class SharedDefect:
     text: str
     """A one-sentence description of the defect."""
     clause: str = ""
-    """The clause to report for this defect; if empty, the clause of its failures is used."""
+    """The rule to report for this defect; if empty, the rule of its failures is used."""
     cure: str = ""
 
 
@@ -257,7 +264,7 @@ UNSAID = "to be explained"
 
 def known_failures_toml(
     results: Sequence[CheckedResult],
-    mistakes: Mistakes,
+    defects: Mistakes,
     before: Iterable[KnownFailure],
     today: date,
 ) -> str:
@@ -266,25 +273,28 @@ def known_failures_toml(
     New entries get a placeholder as their reason. Entries of the earlier list `before` are kept if
     their failure occurred again, or if their scenarios were not played.
     """
-    lists = index_entries(before)
+    earlier = index_entries(before)
     played = {each.result.scenario.id for each in results}
-    left = dict(lists)
+    not_seen_again = dict(earlier)
     lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
-    for found in group_by_defect(results, mistakes):
-        olds = [earlier_entry(each, lists) for each in found]
-        shared = next(filter(None, olds), None)
-        new = []
-        for each, old in zip(found, olds, strict=True):
+    for group in group_by_defect(results, defects):
+        old_entries = [earlier_entry(each, earlier) for each in group]
+        # All causes of one defect share a reason and an expiry date, which the user may have set.
+        shared = next(filter(None, old_entries), None)
+        new_entries = []
+        for each, old in zip(group, old_entries, strict=True):
             if old is not None:
-                left.pop(old.key, None)
-            new.append(build_entry(each, old, shared, played, today))
-        first, *others = new
-        mistake = mistakes.get(found[0].key)
-        said = summarise(found[0].failure.finding) if mistake is None else mistake.text
-        count = counted(len(frozenset().union(*(each.shown_by for each in found))), "scenario")
-        lines.append(f"\n# {printable(f'{said} ({count})')}\n{entry_toml(first, others)}")
-    rest = filter(None, (without_played_scenarios(each, played) for each in left.values()))
-    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in rest)])
+                not_seen_again.pop(old.key, None)
+            new_entries.append(build_entry(each, old, shared, played, today))
+        first, *others = new_entries
+        defect = defects.get(group[0].key)
+        text = summarise(group[0].failure.finding) if defect is None else defect.text
+        count = counted(len(frozenset().union(*(each.shown_by for each in group))), "scenario")
+        lines.append(f"\n# {printable(f'{text} ({count})')}\n{entry_toml(first, others)}")
+    still_listed = filter(
+        None, (without_played_scenarios(each, played) for each in not_seen_again.values())
+    )
+    return "".join([*lines, *(f"\n{entry_toml(each)}" for each in still_listed)])
 
 
 def build_entry(
@@ -303,9 +313,9 @@ def build_entry(
     until = today + timedelta(DAYS) if shared is None else shared.until
     kept = old and without_played_scenarios(old, played)
     names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
-    fixed = frozenset(each for each in names if not each.startswith(WALK))
+    non_random = frozenset(each for each in names if not each.startswith(WALK))
     clause, signature, rule = found.key
-    return KnownFailure(found.name, signature, reason, issue, until, clause, rule, fixed)
+    return KnownFailure(found.name, signature, reason, issue, until, clause, rule, non_random)
 
 
 def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:
@@ -331,7 +341,7 @@ class FoundCause:
 
 
 def group_by_defect(
-    results: Iterable[CheckedResult], mistakes: Mistakes
+    results: Iterable[CheckedResult], defects: Mistakes
 ) -> Iterable[Sequence[FoundCause]]:
     """Group the failure causes of a run by the defect that explains them.
 
@@ -339,9 +349,9 @@ def group_by_defect(
     """
     by_mistake: dict[object, list[FoundCause]] = {}
     for each in distinct_causes(results):
-        by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
-    for several in by_mistake.values():
-        several.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
+        by_mistake.setdefault(defects.get(each.key, each.key), []).append(each)
+    for group in by_mistake.values():
+        group.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
     return by_mistake.values()
 
 
@@ -352,19 +362,21 @@ def distinct_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
         for failure in each.result.failures:
             cause = failure.finding.key
             shown.setdefault(cause, []).append((each.result.scenario.id, failure))
-    for key, several in shown.items():
-        best = min(several, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
-        yield FoundCause(key, *best, frozenset(name for name, _ in several))
+    for key, group in shown.items():
+        best = min(group, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
+        yield FoundCause(key, *best, frozenset(name for name, _ in group))
 
 
-def earlier_entry(found: FoundCause, lists: KnownFailures) -> KnownFailure | None:
+def earlier_entry(found: FoundCause, earlier: KnownFailures) -> KnownFailure | None:
     """Return the entry for this failure in an earlier list of known failures, or None.
 
     An entry matches by its cause, or else by its scenario and its signature.
     """
-    alone = lists.get(found.name)
-    is_this = alone is not None and alone.signature == found.key.signature
-    return matching_entry(found.failure.finding, lists) or (alone if is_this else None)
+    by_scenario = earlier.get(found.name)
+    has_same_signature = by_scenario is not None and by_scenario.signature == found.key.signature
+    return matching_entry(found.failure.finding, earlier) or (
+        by_scenario if has_same_signature else None
+    )
 
 
 def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:

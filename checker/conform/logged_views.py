@@ -1,4 +1,9 @@
-"""Reconstructs the commands that produce a view, for frontends that cannot load a view directly."""
+"""Reconstructs the commands that produce a view, for frontends that cannot load a view directly.
+
+A *view* is a frontend's cached copy of the control plane's metadata. For example, a view with one
+sealed segment becomes `CreateTopic`, `RegisterSegment` and `SealSegment`. The commands are a guess,
+so `command_log` applies them, and checks that they give the same view.
+"""
 
 from collections.abc import Iterator
 from functools import lru_cache
@@ -23,37 +28,39 @@ def command_log(view: View) -> LoggedView | None:
     return log if as_view(log) == view else None
 
 
-def metadata_commands(found: Metadata) -> Iterator[Timed]:
+def metadata_commands(metadata: Metadata) -> Iterator[Timed]:
     """Yield the commands that rebuild this metadata on an empty control plane."""
-    for name, topic in sorted(found.topics.items()):
+    for name, topic in sorted(metadata.topics.items()):
         yield commands.CreateTopic(name, topic.keyspace_size.bit_length() - 1), None
-        yield from topic_commands(found, name)
+        yield from topic_commands(metadata, name)
         if topic.policy is not None:
             yield commands.BindTopicPolicy(name, topic.policy), None
-    for (group, name), positions in sorted(found.committed.items()):
+    for (group, name), positions in sorted(metadata.committed.items()):
         yield commands.CommitOffset(group, name, positions), None
-    for name, topic in sorted(found.topics.items()):
+    for name, topic in sorted(metadata.topics.items()):
         if topic.state is vocabulary.State.SEALED:
             yield commands.SealTopic(name), None
-    yield from ((commands.BeginMigration(name), None) for name in sorted(found.migrating))
+    yield from ((commands.BeginMigration(name), None) for name in sorted(metadata.migrating))
 
 
-def topic_commands(found: Metadata, topic: vocabulary.TopicName) -> Iterator[Timed]:
+def topic_commands(metadata: Metadata, topic: vocabulary.TopicName) -> Iterator[Timed]:
     """Yield the commands that rebuild a topic's ranges and their segments.
 
     A range gets its segments right after it is created, and so before it is split or merged.
     """
-    blocks = dict(ranges_of(found, topic))
-    made = {RangeId(topic, Sequence(0))}
-    for range_id, block in sorted(blocks.items()):
-        if range_id not in made:
+    ranges = dict(ranges_of(metadata, topic))
+    created = {RangeId(topic, Sequence(0))}
+    for range_id, block in sorted(ranges.items()):
+        if range_id not in created:
             *_, parent = block.parents
-            if key_width(block) < key_width(blocks[parent]):
-                made.add(RangeId(topic, Sequence(range_id.seq + 1)))
+            # A range that is narrower than its parent comes from a split, which also creates its
+            # sibling under the next id. Any other comes from a merge of its last two ancestors.
+            if key_width(block) < key_width(ranges[parent]):
+                created.add(RangeId(topic, Sequence(range_id.seq + 1)))
                 yield commands.SplitRange(parent), None
             else:
                 yield commands.MergeRanges(block.parents[-2], parent), None
-        yield from range_commands(found, range_id)
+        yield from range_commands(metadata, range_id)
 
 
 def key_width(block: vocabulary.Range) -> int:
@@ -61,12 +68,12 @@ def key_width(block: vocabulary.Range) -> int:
     return block.key_end - block.key_start
 
 
-def range_commands(found: Metadata, range_id: RangeId) -> Iterator[Timed]:
+def range_commands(metadata: Metadata, range_id: RangeId) -> Iterator[Timed]:
     """Yield the commands that rebuild a range's segments in offset order.
 
     A gap is bridged by a temporary segment, which is deleted afterwards.
     """
-    listed = segments_of(found, range_id)
+    listed = segments_of(metadata, range_id)
     spare = SegmentId(range_id, Sequence(1 + max((one.seq for one, _ in listed), default=0)))
     end: vocabulary.Offset | None = None
     for segment_id, segment in sorted(listed, key=lambda pair: (pair[1].start_offset, pair[0])):

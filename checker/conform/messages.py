@@ -1,4 +1,14 @@
-"""The messages between harness and adapter: their constructors, parsers and JSON Schema."""
+"""The messages between harness and adapter: their constructors, parsers and JSON Schema.
+
+An *adapter* is the program that connects the frontend under test to this harness. Each message is
+one line of JSON. The harness begins with `hello`, and the adapter answers `welcome`. Each `call` is
+followed by any number of `effect` and `answer` pairs, and ends with a `reply` or a `crash`.
+
+An *effect* is a request that a frontend makes during a call: a command to the control plane, an
+append, a read or a policy lookup. The conformance *level* says what is compared: L0 only the form
+of messages, L1 also replies, L2 also the frontend's requests, and L3 also its state. A `Term` is
+any JSON value.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -99,13 +109,13 @@ class Welcome:
 
 def hello_message(limits: Limits) -> Message:
     """Return the `hello` message with which the harness opens the conversation."""
-    said: Message = {name: getattr(limits, name) for name in TOLD}
+    announced_limits: Message = {name: getattr(limits, name) for name in TOLD}
     return {
         "type": "hello",
         "protocols": [PROTOCOL],
         "suite": SUITE,
         "schema": SCHEMA,
-        "limits": said,
+        "limits": announced_limits,
     }
 
 
@@ -117,11 +127,11 @@ def call_message(
     number: int, broker: str, op: str, args: dict[str, Term], now: int, *, show: bool = False
 ) -> Message:
     """Return a `call` message; with `show`, it asks for the frontend's state in the reply."""
-    said: Message = {"type": "call", "id": number, "broker": broker, "op": op, "args": args}
-    said["now"] = now
+    message: Message = {"type": "call", "id": number, "broker": broker, "op": op, "args": args}
+    message["now"] = now
     if show:
-        said["show"] = True
-    return said
+        message["show"] = True
+    return message
 
 
 def effect_message(number: int, call: Term, kind: Kind, value: Effect) -> Message:
@@ -146,21 +156,21 @@ def snapshot_message(number: int, broker: str) -> Message:
 
 
 def load_message(
-    number: int, broker: str, front: Frontend, log: LoggedView | None = None
+    number: int, broker: str, frontend: Frontend, log: LoggedView | None = None
 ) -> Message:
-    """Return the message that puts the adapter's frontend `broker` into the state `front`.
+    """Return the message that puts the adapter's frontend `broker` into the state `frontend`.
 
     `log` holds commands that build the view, for an adapter that cannot load one directly.
     """
-    told = {} if log is None else {"view": view.encode(log)}
+    view_field = {} if log is None else {"view": view.encode(log)}
     return {
         "type": "load",
         "id": number,
         "broker": broker,
-        "options": options.encode(front.options),
-        "state": state_codec.encode(state_of(front)),
-        "ring": ring.encode(front.view.ring),
-        **told,
+        "options": options.encode(frontend.options),
+        "state": state_codec.encode(state_of(frontend)),
+        "ring": ring.encode(frontend.view.ring),
+        **view_field,
     }
 
 
@@ -337,7 +347,7 @@ def harness_schemas() -> dict[str, Schema]:
     """Return the schemas of the messages that the harness sends, by type."""
     number, name = NUMBER.schema, WORD.schema
     limits = dict.fromkeys(TOLD, number)
-    said = {"type": "object", "properties": limits, "required": list(limits)}
+    limits_schema = {"type": "object", "properties": limits, "required": list(limits)}
     to_broker = {"id": number, "broker": name}
     options = ref("Options")
     state = {"options": options, "state": ref("State"), "ring": {"type": "array"}}
@@ -355,7 +365,7 @@ def harness_schemas() -> dict[str, Schema]:
     answers = any_of(*(ref(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used())
     return {
         "hello": message_schema(
-            "hello", protocols=array(number), suite=name, schema=name, limits=said
+            "hello", protocols=array(number), suite=name, schema=name, limits=limits_schema
         ),
         "call": {"oneOf": calls},
         "answer": message_schema("answer", id=number, value=answers),
@@ -372,24 +382,27 @@ def adapter_schemas() -> dict[str, Schema]:
 
     A reported state may lack the parts that the adapter declares it cannot report.
     """
-    number, name, shown = NUMBER.schema, WORD.schema, {"type": "object"}
+    number, name, state = NUMBER.schema, WORD.schema, {"type": "object"}
     properties = {name: codec.schema for name, codec in CAPABILITIES.items()}
-    besides = {"type": "object", "properties": properties, "additionalProperties": False}
-    asked = {kind: ref(f"Effect.{kind}") for kind in EFFECTS}
+    capabilities = {"type": "object", "properties": properties, "additionalProperties": False}
+    effect_args = {kind: ref(f"Effect.{kind}") for kind in EFFECTS}
     effects = [
         message_schema("effect", id=number, call=number, kind={"const": kind}, args=args)
-        for kind, args in (*asked.items(), (FETCH, wire_codecs.record_schema({"topic": WORD})))
+        for kind, args in (
+            *effect_args.items(),
+            (FETCH, wire_codecs.record_schema({"topic": WORD})),
+        )
     ]
     replies = any_of(*(ref(f"Reply.{op}") for op in OPERATIONS))
     return {
         "welcome": message_schema(
             "welcome",
-            {"capabilities": besides, "token": name},
+            {"capabilities": capabilities, "token": name},
             **{each: codec.schema for each, codec in WELCOME.items()},
         ),
         "effect": {"oneOf": effects},
-        "reply": message_schema("reply", {"state": shown}, id=number, value=replies),
+        "reply": message_schema("reply", {"state": state}, id=number, value=replies),
         "crash": message_schema("crash", id=number, kind=name, message=name),
-        "state": message_schema("state", id=number, value=shown),
+        "state": message_schema("state", id=number, value=state),
         "ready": message_schema("ready", id=number),
     }

@@ -1,4 +1,12 @@
-"""Describes a mismatch: what the adapter sent, what was allowed, and the broken clause."""
+"""Describes a mismatch: what the adapter sent, what was allowed, and the broken rule.
+
+For example, after `record_seal` a frontend's next offset is 9, and only 7 is allowed. The
+*signature* of this mismatch is `fail/state record_seal state.offsets`. Its *cause* adds the
+violated rule, and `expected a lower number, got a higher number`. Neither has ids or numbers from
+the run, so the failures of one bug in many scenarios fall into one group.
+
+In a `PathChange`, `before` is the allowed value, and `after` is the observed one.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -46,7 +54,7 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
     "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
     "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
 }
-"""For each call, the fields of its reply in order, each with the clause that governs it."""
+"""For each call, the fields of its reply in order, each with the rule that governs it."""
 
 
 class FailureCause(NamedTuple):
@@ -90,9 +98,9 @@ class CallMismatch:
     messages: int = 0
     """The number of messages exchanged up to the mismatch."""
     clause_of_place: str = ""
-    """The clause that was first chosen from the call and the wrong field alone.
+    """The rule that was first chosen from the call and the wrong field alone.
 
-    It is set only if `clause` was then replaced by a more specific clause.
+    It is set only if `clause` was then replaced by a more specific rule.
     """
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
@@ -117,7 +125,7 @@ class CallMismatch:
 
     @property
     def general_key(self) -> CauseKey:
-        """Like `key`, but with the clause chosen from the call and the wrong field alone.
+        """Like `key`, but with the rule chosen from the call and the wrong field alone.
 
         Known failures that list no `scenarios` may use this key.
         """
@@ -137,13 +145,17 @@ class CallMismatch:
 
     @property
     def cause(self) -> FailureCause:
-        """The clause, call, field and kind of difference, by which mismatches are grouped."""
+        """The rule, call, field and kind of difference, by which mismatches are grouped."""
         if self.places:
-            due, came = self.places[0].before, self.places[0].after
+            allowed_value, observed_value = self.places[0].before, self.places[0].after
         else:
-            due, came = next(iter(self.allowed), ABSENT), self.observed
-        expected = describe_kind(due, came)
-        got = "a crash" if self.outcome == "fail/crash" else describe_kind(came, due)
+            allowed_value, observed_value = next(iter(self.allowed), ABSENT), self.observed
+        expected = describe_kind(allowed_value, observed_value)
+        got = (
+            "a crash"
+            if self.outcome == "fail/crash"
+            else describe_kind(observed_value, allowed_value)
+        )
         if got == expected:
             got = f"another {got}"
         rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
@@ -162,8 +174,8 @@ class CallMismatch:
             yield f"  differences from the {which}:"
         else:
             yield from self._message_lines()
-        for place in self.places[:PLACES]:
-            yield f"  {difference_in_words(place)}"
+        for difference in self.places[:PLACES]:
+            yield f"  {difference_in_words(difference)}"
         if len(self.places) > PLACES:
             yield f"  and {len(self.places) - PLACES} more differences"
 
@@ -191,10 +203,13 @@ def describe_kind(value: object, other: object) -> str:
     return type(value).__name__
 
 
-def difference_in_words(place: PathChange) -> str:
+def difference_in_words(difference: PathChange) -> str:
     """Format a difference: the field's path, the allowed value and the observed value."""
-    allowed, came = format_truncated(place.before), format_truncated(place.after)
-    return f"{with_short_ids(place.path)}: {allowed} is allowed, {came} came"
+    allowed, observed_value = (
+        format_truncated(difference.before),
+        format_truncated(difference.after),
+    )
+    return f"{with_short_ids(difference.path)}: {allowed} is allowed, {observed_value} came"
 
 
 def format_truncated(value: object) -> str:
@@ -234,25 +249,26 @@ def summarise(finding: CallMismatch) -> str:
     cause = finding.cause
     call = cause.call or "the conversation"
     expected, is_compared, got = cause.rule.partition(", got ")
+    # After an error such as a timeout, there are no two values to compare.
     if not is_compared:
         return f"{call}: {cause.rule}, {finding.text}"
     if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
-        due, came = finding.places[0].before, finding.places[0].after
-        should, did = phrases.as_verb_phrase(due), phrases.as_verb_phrase(came)
+        allowed_value, observed_value = finding.places[0].before, finding.places[0].after
+        should, did = phrases.as_verb_phrase(allowed_value), phrases.as_verb_phrase(observed_value)
         return f"{call}: it should {should}, and not {did}"
     where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
     return f"{call}: {expected}{where}, got {got}"
 
 
 def harm_sentence(clause: str) -> str:
-    """Return a sentence on the harm that users may see if a frontend breaks a clause."""
+    """Return a sentence on the harm that users may see if a frontend breaks a rule."""
     found = harm_sentences()
     return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
 
 
 @cache
 def harm_sentences() -> Mapping[str, str]:
-    """Map clause ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
+    """Map rule ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
     listed = shipped_toml("malachi_model.checker.conform", "sufferings.toml")
     return {name: text for text, names in listed.items() for name in names.split()}
 
@@ -263,16 +279,16 @@ PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
 
 
 def clause_of_call(op: str) -> str:
-    """Return the id of the clause that governs a call as a whole."""
+    """Return the id of the rule that governs a call as a whole."""
     if op == "domain_violations_over":
         return CALLS["domain_violations"]
     return CALLS.get(op, OPENED)
 
 
 def clause_of_reply(op: str, path: str) -> str:
-    """Return the id of the clause that a wrong field of a reply violates.
+    """Return the id of the rule that a wrong field of a reply violates.
 
-    In the replies of reads and of `produce_plan`, the fields have clauses of their own.
+    In the replies of reads and of `produce_plan`, the fields have rules of their own.
     """
     for part, clause in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
@@ -282,19 +298,19 @@ def clause_of_reply(op: str, path: str) -> str:
 
 @cache
 def clause_naming_error(op: str, name: str) -> str:
-    """Return the id of the first clause that mentions this call and this error; empty if none."""
+    """Return the id of the first rule that mentions this call and this error; empty if none."""
     clause_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
     return next(clause_ids, "")
 
 
 def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
-    """Return the id of the clause for an error among a call's replies, or "" if there is none."""
+    """Return the id of the rule for an error among a call's replies, or "" if there is none."""
     names = (each.name for each in replies if isinstance(each, Refusal))
     return next((found for name in names if (found := clause_naming_error(op, name))), "")
 
 
 def clause_of_effect(op: str, allowed: object, path: str) -> str:
-    """Return the id of the clause that requires the request `allowed` in the call `op`."""
+    """Return the id of the rule that requires the request `allowed` in the call `op`."""
     match allowed:
         case environment.CommandEffect(command):
             return broken_clauses.SENT.get(command.tag, clause_of_call(op))
@@ -307,10 +323,12 @@ def clause_of_effect(op: str, allowed: object, path: str) -> str:
 
 
 def clause_of_state(op: str, path: str, mode: Mode) -> str:
-    """Return the id of the clause that is broken if the state's field at `path` is wrong."""
+    """Return the id of the rule that is broken if the state's field at `path` is wrong."""
+    # The top-level field: `heads` in `state.heads[t.0].bytes`.
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
     of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
+    # A rule about this field in this call takes precedence over the field's general rule.
     return OF_CALL.get((op, part), of_part)
 
 
@@ -319,13 +337,13 @@ FILE = "unobserved.toml"
 
 @cache
 def unobserved_clauses() -> Mapping[str, str]:
-    """Map the id of each clause that these tests cannot observe to the reason.
+    """Map the id of each rule that these tests cannot observe to the reason.
 
-    Such clauses are about callers, stores or coordinators.
+    Such rules are about callers, stores or coordinators.
     """
     return {each["id"]: each["reason"] for each in read_unobserved()["clause"]}
 
 
 def read_unobserved() -> Mapping[str, list[dict[str, str]]]:
-    """Read `unobserved.toml`: the clauses and replies that these tests cannot check."""
+    """Read `unobserved.toml`: the rules and replies that these tests cannot check."""
     return shipped_toml("malachi_model.checker.conform", FILE)

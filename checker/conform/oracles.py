@@ -2,6 +2,10 @@
 
 Languages hash differently. An adapter that declares an oracle is asked for the position of each key
 and for its ranking of brokers for each segment, and the reference runs on these answers.
+
+For example, the reference needs the position of the key `a` to predict a produce. The harness first
+sends the adapter the call `position`, and then expects the record in the range that owns the
+answer.
 """
 
 from collections.abc import Callable
@@ -54,22 +58,25 @@ class Oracles:
         """The key positions and broker rankings already requested in this run."""
         self._needed: dict[Question, None] = {}
         """The key positions and broker rankings that the current call depends on, in order."""
-        self._ways: Memoized[tuple[ways.Behaviour, tuple[Question, ...]]] = Memoized(self._predict)
+        self._predictions: Memoized[tuple[ways.Behaviour, tuple[Question, ...]]] = Memoized(
+            self._predict
+        )
 
     def begin_run(self) -> None:
         """Start a new run: each hash result is requested from the adapter again."""
         self._asked.clear()
 
-    def predict(self, asked: ways.CallInput, front: Frontend, world: Backend) -> ways.Behaviour:
+    def predict(self, call: ways.CallInput, frontend: Frontend, world: Backend) -> ways.Behaviour:
         """Run a call on the reference, with hash results asked of the adapter instead of `phash2`.
 
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
         UnaskedError if one is missing.
         """
-        found, needed = self._ways(*asked, front, world)
+        behaviour, needed = self._predictions(*call, frontend, world)
         if self.ask is not None and any(self._refresh_answer(question) for question in needed):
-            return self.predict(asked, front, world)
-        return found
+            # An answer has changed since this prediction was cached, and the cache is now empty.
+            return self.predict(call, frontend, world)
+        return behaviour
 
     def _predict(self, *parts: Any) -> tuple[ways.Behaviour, tuple[Question, ...]]:  # noqa: ANN401 # of a call
         """Run a call on the reference; return its behaviour and the hash results that it needed."""
@@ -101,12 +108,12 @@ class Oracles:
             return False
         answer = self.ask(question)
         if isinstance(question, SegmentId):
-            answer = {one: -place for place, one in enumerate(answer)}
+            answer = {broker: -index for index, broker in enumerate(answer)}
         self._asked.add(question)
         if self._known.setdefault(question, answer) == answer:
             return False
         self._known[question] = answer
-        self._ways.cache_clear()
+        self._predictions.cache_clear()
         return True
 
 
@@ -135,7 +142,7 @@ class OracleAnswers:
 
     def __init__(self, capabilities: Capabilities) -> None:
         self._capabilities = capabilities
-        self._is_asked = "oracle" in {capabilities.position, capabilities.placement}
+        self._has_own_hash = "oracle" in {capabilities.position, capabilities.placement}
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def begin_run(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, ways.Foresee]:
@@ -143,7 +150,7 @@ class OracleAnswers:
 
         They use the adapter's hashes only if the adapter declares oracles.
         """
-        if not self._is_asked:
+        if not self._has_own_hash:
             return Oracles(universe), BLANK, ways.predict
         if universe not in self._known:
             oracles = Oracles(universe)

@@ -41,7 +41,7 @@ class WorkerError(Exception):
 
 
 def run_in_workers(
-    make: MakeBench,
+    make_bench: MakeBench,
     scenarios: Sequence[Scenario],
     level: Level,
     workers: int,
@@ -55,27 +55,27 @@ def run_in_workers(
     """
     context = multiprocessing.get_context("spawn")
     processes: list[SpawnProcess] = []
-    lines: dict[Connection, int] = {}
+    connections: dict[Connection, int] = {}
     try:
         for _ in range(min(workers, len(scenarios))):
             ours, theirs = context.Pipe()
-            args = (make, level, shrink, theirs)
+            args = (make_bench, level, shrink, theirs)
             process = context.Process(target=worker_loop, args=args, daemon=True)
             with blocked_signals():
                 process.start()
             theirs.close()
             processes.append(process)
-            lines[ours] = -1
-        yield from dispatch_scenarios(lines, scenarios)
-        bad_endings.extend(finish_adapters(list(lines)))
+            connections[ours] = -1
+        yield from dispatch_scenarios(connections, scenarios)
+        bad_endings.extend(finish_adapters(list(connections)))
     except BaseException:
-        # Nobody waits any more for what they are at.
+        # Nobody will read their results any more.
         for process in processes:
             process.terminate()
         raise
     finally:
-        for line in lines:
-            line.close()
+        for connection in connections:
+            connection.close()
         for process in processes:
             process.join(LEAVE_S)
 
@@ -115,75 +115,76 @@ def raise_interrupt(_number: int, _frame: FrameType | None) -> None:
 
 
 def dispatch_scenarios(
-    lines: dict[Connection, int], scenarios: Sequence[Scenario]
+    connections: dict[Connection, int], scenarios: Sequence[Scenario]
 ) -> Iterator[Placed]:
-    """Send scenarios to idle workers over the connections `lines`; yield each index and result."""
-    places = iter(range(len(scenarios)))
+    """Send scenarios to idle workers, and yield each index and result."""
+    indices = iter(range(len(scenarios)))
     busy: dict[Connection, int] = {}
-    for line in lines:
-        send_next(line, places, scenarios, busy)
+    for connection in connections:
+        send_next(connection, indices, scenarios, busy)
     while busy:
         for ready in wait(list(busy)):
             assert isinstance(ready, Connection)
-            place = busy.pop(ready)
-            yield place, receive_result(ready)
-            send_next(ready, places, scenarios, busy)
+            index = busy.pop(ready)
+            yield index, receive_result(ready)
+            send_next(ready, indices, scenarios, busy)
 
 
-def finish_adapters(lines: Sequence[Connection]) -> list[BadEnding]:
+def finish_adapters(connections: Sequence[Connection]) -> list[BadEnding]:
     """Tell the workers that no scenario is left, and return the bad endings of their adapters."""
     try:
-        for line in lines:
-            line.send(None)
-        return [ending for line in lines for ending in line.recv()]
+        for connection in connections:
+            connection.send(None)
+        return [ending for connection in connections for ending in connection.recv()]
     except (EOFError, OSError):
         raise WorkerError(ENDED) from None
 
 
 def send_next(
-    line: Connection,
-    places: Iterator[int],
+    connection: Connection,
+    indices: Iterator[int],
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
     """Send the next scenario to a worker and mark it as busy, unless none is left."""
-    place = next(places, None)
-    if place is not None:
+    index = next(indices, None)
+    if index is not None:
         try:
-            line.send(scenarios[place])
+            connection.send(scenarios[index])
         except OSError:
             raise WorkerError(ENDED) from None
-        busy[line] = place
+        busy[connection] = index
 
 
-def receive_result(line: Connection) -> ScenarioResult:
+def receive_result(connection: Connection) -> ScenarioResult:
     """Return a worker's result. Raises its StartError or RuleError, or else WorkerError."""
     try:
-        found: ScenarioResult | StartError | RuleError | str = line.recv()
+        found: ScenarioResult | StartError | RuleError | str = connection.recv()
     except (EOFError, OSError):
         raise WorkerError(ENDED) from None
     if isinstance(found, ScenarioResult):
         return found
     if isinstance(found, StartError | RuleError):
         raise found
-    trouble = WorkerError(found.rstrip().rpartition("\n")[2])
-    trouble.add_note(found)
-    raise trouble
+    # The worker has sent a traceback, whose last line names the exception.
+    error = WorkerError(found.rstrip().rpartition("\n")[2])
+    error.add_note(found)
+    raise error
 
 
 def worker_loop(
-    make: MakeBench, level: Level, shrink: bool, line: Connection
+    make_bench: MakeBench, level: Level, shrink: bool, connection: Connection
 ) -> None:  # args of a process
-    """Play each scenario from the connection `line` and send back its result, up to a None."""
+    """Play each scenario from the connection and send back its result, up to a None."""
     set_worker_signals()
     supervise_rules()
-    bench = make()
+    bench = make_bench()
     try:
         with infrequent_gc():
-            while (scenario := line.recv()) is not None:
-                line.send(try_scenario(bench, scenario, level, shrink=shrink))
+            while (scenario := connection.recv()) is not None:
+                connection.send(try_scenario(bench, scenario, level, shrink=shrink))
         bench.finish()
-        line.send(bench.bad_endings)
+        connection.send(bench.bad_endings)
     except (EOFError, OSError, KeyboardInterrupt):
         pass
     finally:

@@ -35,39 +35,44 @@ def with_short_ids(text: str) -> str:
     return SEGMENT.sub(r"\1.\2", RANGE.sub(r"\1.\2", text))
 
 
-def in_words(one: object) -> str:
+def in_words(value: object) -> str:
     """Format any value without Python's syntax: `roll (segment_id t.0.1, primary b2)`.
 
     Classes are recognised by name, because `compare` loads those of two versions.
     """
-    content, kind = as_compound(one), type(one).__name__
+    content, kind = as_compound(value), type(value).__name__
     if content is None:
-        return str(one.value) if isinstance(one, Enum) else format_scalar(one)
+        return str(value.value) if isinstance(value, Enum) else format_scalar(value)
     if not content.has_names:
         opening, closing = "{}" if content.opening == "{" else "[]"
         return opening + ", ".join(map(in_words, content.members.values())) + closing
-    members = {with_short_ids(key.strip(".[]")): in_words(x) for key, x in content.members.items()}
+    members = {
+        with_short_ids(key.strip(".[]")): in_words(member)
+        for key, member in content.members.items()
+    }
     if kind in {"RangeId", "SegmentId"}:
         return ".".join(members.values())
-    if isinstance(one, Mapping):
-        return f"{{{', '.join(f'{key}: {said}' for key, said in members.items())}}}"
+    if isinstance(value, Mapping):
+        return f"{{{', '.join(f'{key}: {text}' for key, text in members.items())}}}"
     name = re.sub(r"(?<=.)(?=[A-Z])", "_", kind).lower()
-    inside = ", ".join(f"{key} {said}" for key, said in members.items())
+    inside = ", ".join(f"{key} {text}" for key, text in members.items())
     return f"{name} ({inside})" if inside else name
 
 
-def format_compactly(one: object) -> str | None:
+def format_compactly(value: object) -> str | None:
     """Return the short form of a value such as a record or a command; None if it has none."""
-    match one:
+    match value:
         case Record():
-            return format_records([one])
+            return format_records([value])
         case environment.CommandEffect(command):
             return format_for_report(command, format_records)
         case environment.ReplicateEffect(primary, segment, replicas, base, records):
             where = f"{key_text(segment)} from {base}, at {primary} of {' '.join(replicas)}"
             return f"the batch {format_records(records)} for {where}"
         case _:
-            return reply_in_words(one, format_records) if isinstance(one, Records | Page) else None
+            return (
+                reply_in_words(value, format_records) if isinstance(value, Records | Page) else None
+            )
 
 
 def format_records(records: Iterable[Record]) -> str:
@@ -77,59 +82,63 @@ def format_records(records: Iterable[Record]) -> str:
         """Format a key or a value; a long one is shown by its size."""
         return repr(raw)[2:-1] or "''" if len(raw) <= SHORT else f"<{len(raw)} bytes>"
 
-    said = (
+    text = (
         ("" if each.key is None else f"{format_bytes(each.key)}=")
         + format_bytes(each.value)
         + ("" if each.offset is None else f"@{each.offset}")
         for each in records
     )
-    return " ".join(said) or "nothing"
+    return " ".join(text) or "nothing"
 
 
-def format_for_report(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
+def format_for_report(value: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
     """Format a value briefly for a report; `naming` formats any records in it."""
-    match one:
+    match value:
         case Head(id=segment) | Roll(segment_id=segment) | vocabulary.Fencing(segment_id=segment):
             return key_text(segment)
         case RangeId() | SegmentId():
-            return key_text(one)
+            return key_text(value)
         case Cursor():
-            return str(list(one))
+            return str(list(value))
         case (SegmentId() as segment, _):
             return key_text(segment)
         case tuple():
-            return " ".join(format_for_report(each, naming) for each in one) or "none"
+            return " ".join(format_for_report(each, naming) for each in value) or "none"
         case Record():
-            return naming([one])
-        case _ if hasattr(one, "items"):
+            return naming([value])
+        case _ if hasattr(value, "items"):
             return ", ".join(
-                f"{format_for_report(e, naming)} {format_for_report(one[e], naming)}"
-                for e in sorted(one)
+                f"{format_for_report(key, naming)} {format_for_report(value[key], naming)}"
+                for key in sorted(value)
             )
         case _:
-            return in_brief(codec_for(Command).encode(one) if isinstance(one, Command) else one)
+            return in_brief(
+                codec_for(Command).encode(value) if isinstance(value, Command) else value
+            )
 
 
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
     """Return a reply in brief, which is empty for `Ok`; None if its kind has no short form."""
     if isinstance(reply, Planned):
-        return ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
+        return ", ".join(
+            f"{key_text(item.segment_id)} at {item.first}" for item in reply.dispatches
+        )
     if isinstance(reply, Produced):
-        return ", ".join(f"{key_text(one.range_id)} at {one.first}" for one in reply.placements)
+        return ", ".join(f"{key_text(item.range_id)} at {item.first}" for item in reply.placements)
     if hasattr(reply, "records"):
-        said = naming(reply.records)
+        text = naming(reply.records)
         if hasattr(reply, "cursor"):
-            said += f", next {format_for_report(reply.cursor, naming)}"
+            text += f", next {format_for_report(reply.cursor, naming)}"
         skips = getattr(reply, "skips", ())
-        return said + "".join(f", skips {one.offsets or 'some'}" for one in skips)
+        return text + "".join(f", skips {item.offsets or 'some'}" for item in skips)
     if type(reply) is tuple or isinstance(reply, Roll):
         return format_for_report(reply, naming)
     return "" if reply == Ok() else None
 
 
-def as_verb_phrase(one: object) -> str:
+def as_verb_phrase(value: object) -> str:
     """Describe an effect or a reply as what the frontend did: `send seal_segment`, or `answer`."""
-    match one:
+    match value:
         case environment.CommandEffect(command):
             return f"send {command.tag}"
         case environment.ReplicateEffect():
@@ -137,25 +146,25 @@ def as_verb_phrase(one: object) -> str:
         case environment.ReadEffect():
             return "read from a store"
         case _:
-            return f"answer {one.name}" if isinstance(one, Refusal) else "answer"
+            return f"answer {value.name}" if isinstance(value, Refusal) else "answer"
 
 
 def step_lines(steps: Sequence[Step], replies: Mapping[int, object], wrong: int) -> Iterator[str]:
     """Yield a line for each step of a scenario. `wrong` is the index of the one that failed."""
-    for at, step in enumerate(steps):
-        said = _format_reply(replies[at]) if at in replies else ""
-        mark = "  <- not allowed" if at == wrong else ""
+    for index, step in enumerate(steps):
+        text = _format_reply(replies[index]) if index in replies else ""
+        mark = "  <- not allowed" if index == wrong else ""
         faults = "".join(map(_format_fault, step.faults)) if isinstance(step, BrokerCall) else ""
-        number = f"{at + 1:>{len(str(len(steps)))}}"
-        yield f"{number}. {_describe_step(step)}{said and f': {said}'}{faults}{mark}"
+        number = f"{index + 1:>{len(str(len(steps)))}}"
+        yield f"{number}. {_describe_step(step)}{text and f': {text}'}{faults}{mark}"
 
 
 def _describe_step(step: Step) -> str:
     """Describe one step of a scenario in a line."""
     match step:
         case BrokerCall(broker, op, args):
-            told = (_format_argument(name, each) for name, each in args.items())
-            return f"{broker} {op}({', '.join(filter(None, told))})"
+            arguments = (_format_argument(name, each) for name, each in args.items())
+            return f"{broker} {op}({', '.join(filter(None, arguments))})"
         case Load(broker) | StateCheck(broker):
             return f"{broker} is {'put into a state' if isinstance(step, Load) else 'looked at'}"
         case Fork(broker, source):
@@ -177,15 +186,15 @@ def _format_outer_event(call: str, args: Mapping[str, Any]) -> str:
     return f"the replicas {'fence' if call == 'store_fence' else 'delete'} {segment}"
 
 
-def _format_argument(name: str, one: Any) -> str:  # noqa: ANN401 # of any call
+def _format_argument(name: str, value: Any) -> str:  # noqa: ANN401 # of any call
     """Format a call's argument; return an empty string for the current view or an unset option."""
     if name == "view":
-        is_older = isinstance(one, ViewOf) and one.remembered is not None
-        return f"the read {one.remembered}" if is_older else ""
-    said = "" if one is None else format_for_report(one, format_records)
+        is_older = isinstance(value, ViewOf) and value.remembered is not None
+        return f"the read {value.remembered}" if is_older else ""
+    text = "" if value is None else format_for_report(value, format_records)
     if name in {"topic", "range", "segment", "records", "commands", "roll", "first", "second"}:
-        return said
-    return said and f"{name} {said}"
+        return text
+    return text and f"{name} {text}"
 
 
 def _format_fault(fault: environment.Injected) -> str:
@@ -199,8 +208,8 @@ def _format_fault(fault: environment.Injected) -> str:
 
 def _format_reply(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
     """Format a reply briefly for the line of its call."""
-    if (said := reply_in_words(reply, format_records)) is not None:
-        return said
+    if (text := reply_in_words(reply, format_records)) is not None:
+        return text
     if isinstance(reply, Metadata):
         return f"{counted(len(reply.ranges), 'range')}, {counted(len(reply.segments), 'segment')}"
     if isinstance(reply, CommandReply | Eof | Records) or hasattr(reply, "last"):

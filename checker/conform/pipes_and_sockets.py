@@ -1,4 +1,12 @@
-"""Channels to adapters over pipes and sockets, with timeouts on all waits and bounded buffers."""
+"""Channels to adapters over pipes and sockets, with timeouts on all waits and bounded buffers.
+
+An *adapter* is the program that connects the frontend under test to this harness. It may hang, die
+or write without end, and none of that may block the harness. For example, an adapter whose standard
+error is full stops answering, so each wait also reads that pipe.
+
+`Streams` exchanges lines of JSON over non-blocking descriptors. `Program` adds the life cycle of a
+child process, and `Socket` the checks of a TCP connection.
+"""
 
 import contextlib
 import hmac
@@ -95,21 +103,24 @@ class Streams:
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
         """Send a message, answer the adapter's requests, and return its reply."""
-        asked = 0
+        requests = 0
         while True:
+            # The two sides alternate, so nothing may have arrived before we send.
             if self._buffer:
                 unexpected = line_excerpt(bytes(self._buffer[:200]))
                 raise ChannelError("error/protocol", f"sent unexpected output: {unexpected}")
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(to_json_line(message), deadline)
             received = self._receive(deadline, None if due is None else due())
+            # Only the first answer gets the longer timeout for starting.
             self._turn_ms = self._limits.turn_ms
             if received.get("type") != "effect":
                 return received
-            asked += 1
-            if answer is None or asked > self._limits.effects:
+            requests += 1
+            if answer is None or requests > self._limits.effects:
                 raise ChannelError(
-                    "error/protocol", channel.forbidden_request_message(asked, answer is not None)
+                    "error/protocol",
+                    channel.forbidden_request_message(requests, answer is not None),
                 )
             message = answer(received)
 
@@ -126,7 +137,7 @@ class Streams:
             except BlockingIOError:
                 self._wait_to_write(deadline)
             except OSError:
-                # Its last line counts, whether it has ended before this write or after it.
+                # The adapter has exited. If it wrote a line first, that counts as its answer.
                 self._read_chunk()
                 if b"\n" in self._buffer:
                     return
@@ -148,18 +159,18 @@ class Streams:
         """Read the next message by the deadline, reusing `due.message` if the two are equal."""
         expected = None
         if due is not None:
-            # The other end is at work, and so are we.
+            # Use the time in which the adapter computes its answer.
             expected = due.line()
             due.look_ahead()
-            # Mostly it is done by then, and there is nothing to wait for.
+            # The answer has usually arrived by now, so try to read before polling.
             if not self._read_chunk():
                 raise self._exit_error()
         searched = 0
         while True:
-            at = self._buffer.find(b"\n", searched)
-            if at >= 0:
-                line = bytes(self._buffer[: at + 1])
-                del self._buffer[: at + 1]
+            newline = self._buffer.find(b"\n", searched)
+            if newline >= 0:
+                line = bytes(self._buffer[: newline + 1])
+                del self._buffer[: newline + 1]
                 if due is None:
                     return parse_message(line)
                 return due.message if line == expected else parse_expected(line, due)
@@ -224,18 +235,18 @@ class Streams:
 
     def _timeout_message(self) -> str:
         """Return the error message for an adapter that did not answer in time."""
-        said = f"did not answer within {self._turn_ms:,} ms"
+        reason = f"did not answer within {self._turn_ms:,} ms"
         if not self._buffer:
-            return said
-        return f"{said}; it wrote half a line: {line_excerpt(bytes(self._buffer[:200]))}"
+            return reason
+        return f"{reason}; it wrote half a line: {line_excerpt(bytes(self._buffer[:200]))}"
 
     def _exit_error(self) -> ChannelError:
         """Wait briefly for the adapter to exit; return an error that says how it ended."""
         self.wait_for_exit(self._ended, time.monotonic() + GRACE_MS / MILLIS)
-        said = self._ended() or "closed the connection"
+        reason = self._ended() or "closed the connection"
         if self._buffer:
-            said += f" in the middle of a line: {line_excerpt(bytes(self._buffer[:200]))}"
-        return ChannelError("error/exit", said)
+            reason += f" in the middle of a line: {line_excerpt(bytes(self._buffer[:200]))}"
+        return ChannelError("error/exit", reason)
 
 
 NO_MESSAGE = "sent what is no message"
@@ -253,8 +264,8 @@ def parse_expected(line: bytes, due: channel.ExpectedMessage) -> Message:
     A line with booleans always gives a new object, because Python treats 1 as equal to True.
     """
     message = parse_message(line)
-    is_flagged = b"true" in line or b"false" in line
-    return due.message if not is_flagged and message == due.message else message
+    has_booleans = b"true" in line or b"false" in line
+    return due.message if not has_booleans and message == due.message else message
 
 
 def parse_message(line: bytes) -> Message:
@@ -262,9 +273,9 @@ def parse_message(line: bytes) -> Message:
     try:
         return parse_json_line(line)
     except MalformedError as error:
-        said = f"{NO_MESSAGE}: {error}: {line_excerpt(line) or 'an empty line'}"
+        reason = f"{NO_MESSAGE}: {error}: {line_excerpt(line) or 'an empty line'}"
         kind = ChannelError if LIKE_A_MESSAGE.match(line) else StrayOutputError
-        raise kind("error/protocol", said) from None
+        raise kind("error/protocol", reason) from None
 
 
 FAREWELL_MS = 500
@@ -436,6 +447,7 @@ class Program:
         self._stop(0)
 
     def _stop(self, wait_ms: int) -> int | None:
+        """Give the child `wait_ms` to exit, and close the streams. Return its exit code, if any."""
         code = None if self._child is None else stop_child(self._child, wait_ms)
         self._streams.release_stderr()
         for file in self._files:
@@ -489,8 +501,8 @@ class Socket(Program):
             received = super().exchange(message, answer, due)
         except ChannelError as error:
             if self._address and error.outcome == "error/protocol":
-                said = f"what listens at {self._address} is no adapter: it {error}"
-                raise StartError(said) from None
+                reason = f"what listens at {self._address} is no adapter: it {error}"
+                raise StartError(reason) from None
             raise
         self._address = ""
         if self._token:
@@ -526,6 +538,7 @@ def _start_relay(output: IO[bytes]) -> Thread:
 
 
 def _finish_relay(relay: Thread | None) -> None:
+    """Wait briefly for the thread that copies a child's output, if there is one."""
     if relay is not None:
         relay.join(FAREWELL_MS / MILLIS)
 
@@ -547,8 +560,8 @@ def listening_socket() -> socket.socket:
     try:
         return socket.create_server((LOOPBACK, 0))
     except OSError as error:
-        said = f"no port of {LOOPBACK} can be listened on: {error.strerror}"
-        raise StartError(said) from None
+        reason = f"no port of {LOOPBACK} can be listened on: {error.strerror}"
+        raise StartError(reason) from None
 
 
 def start_over_tcp(
@@ -558,26 +571,27 @@ def start_over_tcp(
     token = secrets.token_hex(16)
     with listening_socket() as server:
         env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}
-        # What it prints is no part of the report that stands on our standard output.
-        beside = None if sys.stderr is None else STDERR
-        is_relayed = beside is not None and is_on_github()
-        outputs = (subprocess.PIPE, subprocess.STDOUT) if is_relayed else (beside, beside)
+        # The adapter's output goes to standard error, since standard output has our report.
+        our_stderr = None if sys.stderr is None else STDERR
+        is_relayed = our_stderr is not None and is_on_github()
+        outputs = (subprocess.PIPE, subprocess.STDOUT) if is_relayed else (our_stderr, our_stderr)
         if is_quiet:
             outputs = (subprocess.DEVNULL, subprocess.DEVNULL)
         child = spawn(argv, env, (subprocess.DEVNULL, *outputs), folder)
         relay = None if child.stdout is None else _start_relay(child.stdout)
         deadline = time.monotonic() + limits.start_ms / 1000
+        # Wake up regularly, to notice a child that has exited without connecting.
         server.settimeout(0.1)
         while True:
             try:
                 connection, _ = server.accept()
             except TimeoutError:
-                how = describe_exit(child)
-                if how is None and time.monotonic() < deadline:
+                ending = describe_exit(child)
+                if ending is None and time.monotonic() < deadline:
                     continue
                 stop_child(child)
                 _finish_relay(relay)
-                if how is not None:
-                    raise ChannelError("error/exit", f"{how} before it connected") from None
+                if ending is not None:
+                    raise ChannelError("error/exit", f"{ending} before it connected") from None
                 raise ChannelError("error/timeout", "did not connect in time") from None
             return Socket(connection, limits, child, token, relay=relay)

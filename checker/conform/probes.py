@@ -1,7 +1,13 @@
 """Probes: short scenarios that a frontend answers differently with and without a repair.
 
 They show which repairs a frontend has. The other scenarios then allow those repairs, and the report
-says which holes they close.
+says which bugs they close.
+
+A *repair* is one of our fixes for the known bugs of Malachi's protocol. For example, the probe for
+`commit-upward` commits offset 2 and then offset 1. Only a frontend with that repair still shows 2.
+
+A probe is first played with its repair required. If that fails, it is played with the repair
+forbidden, to tell the documented behaviour from one that is simply wrong.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -38,7 +44,7 @@ class RepairProbe:
     repair: str
     scenario: Scenario
     hole: str = ""
-    """The hole that this scenario tests; set only if several scenarios test the repair."""
+    """The bug that this scenario tests; set only if several scenarios test the repair."""
 
 
 def _call_step(op: str, *faults: Injected, **args: object) -> BrokerCall:
@@ -217,6 +223,8 @@ def run_probes(
         if why := obstacle(probe):
             seen[name] = why
             continue
+        # Allow any other repair of a frontend, but only those of the control plane that were found,
+        # because they also change the control plane that the harness simulates.
         others = (OF_FRONTENDS - OF_PLANE | ProbeResults(seen).repairs) - own
         finding = play(probe.scenario, Repairs(others, own))
         if finding is None:

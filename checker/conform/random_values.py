@@ -1,4 +1,10 @@
-"""Draws ids, records and commands for a random scenario, from the state of the reference."""
+"""Draws ids, records and commands for a random scenario, from the state of the reference.
+
+Blindly drawn ids would nearly always be refused. So the `Walker` runs each step on the reference as
+it adds it, and mostly draws what exists by then: after a split, for example, it may read one of the
+new halves. A *view* is a frontend's cached copy of the control plane's metadata. A *head* is the
+active segment of a range. A *roll* closes it.
+"""
 
 from collections.abc import Iterable
 from random import Random
@@ -35,13 +41,13 @@ POLICY_NAMES = (
 class Walker:
     """Generates one random scenario, choosing each step from the reference's current state."""
 
-    def __init__(self, chance: Random, begun: Backend) -> None:
+    def __init__(self, chance: Random, backend: Backend) -> None:
         self.chance = chance
         self.steps: list[Step] = []
         self.brokers: list[str] = []
         self.remembered: set[str] = set()
         self.clock = 100
-        self._outside = RunEnvironment(begun)
+        self._outside = RunEnvironment(backend)
         self._fronts: dict[str, Frontend] = {}
         self.taken: tuple[Command, ...] = ()
         """The commands that the last `take_journal` returned, until they are replayed."""
@@ -80,14 +86,14 @@ class Walker:
         if not isinstance(step, BrokerCall):
             self._outside.apply_event(step)
             return
-        _, ours = self._outside.resolve_arguments(step.args, is_logged=False)
-        asked = CallInput(OPERATIONS[step.op], ours, step.faults, step.now)
-        front = BLANK if step.op == "open" else self._fronts[step.broker]
-        found = predict(asked, front, self._outside.world)
-        if found.exchanges:
-            self._outside.world = found.exchanges[-1].world
-        self._fronts[step.broker] = found.front
-        self._save_for_later(step, found.reply)
+        _, args = self._outside.resolve_arguments(step.args, is_logged=False)
+        call = CallInput(OPERATIONS[step.op], args, step.faults, step.now)
+        frontend = BLANK if step.op == "open" else self._fronts[step.broker]
+        behaviour = predict(call, frontend, self._outside.world)
+        if behaviour.exchanges:
+            self._outside.world = behaviour.exchanges[-1].world
+        self._fronts[step.broker] = behaviour.front
+        self._save_for_later(step, behaviour.reply)
 
     def _save_for_later(self, step: BrokerCall, reply: object) -> None:
         """Save the journal or the cursor in a reply, for use by later calls."""
@@ -140,9 +146,9 @@ class Walker:
 
     def draw_head_id(self, broker: str) -> SegmentId:
         """Pick a random segment id, usually one that the frontend appends to or is fencing."""
-        front = self._fronts[broker]
-        known = {head.id for head in front.heads.values()}
-        known |= {fencing.segment_id for fencing in front.fencing.values()}
+        frontend = self._fronts[broker]
+        known = {head.id for head in frontend.heads.values()}
+        known |= {fencing.segment_id for fencing in frontend.fencing.values()}
         if self.mostly():
             return self.choose(known, self.draw_segment_id(broker))
         return self.draw_segment_id(broker)
@@ -196,11 +202,11 @@ class Walker:
 
     def draw_roll(self, broker: str) -> vocabulary.Roll:
         """Pick a random roll for the frontend `broker`, usually one that is due."""
-        front = self._fronts[broker]
-        owed = rolling.due_rolls(front)
+        frontend = self._fronts[broker]
+        owed = rolling.due_rolls(frontend)
         if owed and self.mostly():
             return self.chance.choice(owed)
-        found = rolling.active_roll(front, self.draw_range_id(broker))
+        found = rolling.active_roll(frontend, self.draw_range_id(broker))
         if found is not None:
             return found
         segment_id = self.draw_segment_id(broker)

@@ -1,4 +1,8 @@
-"""Values such as real clients send, and those at which a port to another language goes wrong."""
+"""Values such as real clients send, and those at which a port to another language goes wrong.
+
+For example, a run whose offsets begin at 2**53 - 2 soon exposes a program that keeps them in
+floats.
+"""
 
 from collections.abc import Sequence
 from itertools import cycle

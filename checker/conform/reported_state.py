@@ -45,17 +45,17 @@ merged: Callable[[vnodes.View], Metadata] = memoize(
 """Merges the metadata of all vnodes of a view, with caching."""
 
 
-def state_of(front: Frontend) -> State:
+def state_of(frontend: Frontend) -> State:
     """Return those fields of a reference frontend that an adapter reports, with the view merged."""
     return State(
-        front.offsets,
-        front.heads,
-        front.sequences,
-        front.rolling,
-        front.fencing,
-        front.unrecovered,
-        front.journal,
-        merged(front.view),
+        frontend.offsets,
+        frontend.heads,
+        frontend.sequences,
+        frontend.rolling,
+        frontend.fencing,
+        frontend.unrecovered,
+        frontend.journal,
+        merged(frontend.view),
     )
 
 
@@ -79,6 +79,7 @@ class StateReader:
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():
+            # The full codec raises the error that names the missing or unknown field.
             state.decode(term, path)
         return {name: self._decode_field(name, found[name], path) for name in self.names}
 
@@ -105,15 +106,15 @@ SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
 
 
 @memoize
-def encode_state(front: Frontend) -> dict[str, Term]:
+def encode_state(frontend: Frontend) -> dict[str, Term]:
     """Encode the state of a frontend as a dict of JSON values."""
-    found = _write(front)
-    found["view"] = ONCE["view"].encode(merged(front.view))
+    found = _write(frontend)
+    found["view"] = ONCE["view"].encode(merged(frontend.view))
     return found
 
 
 @memoize
-def encode_state_text(front: Frontend) -> bytes:
+def encode_state_text(frontend: Frontend) -> bytes:
     """Encode the state of a frontend as JSON text."""
-    terms = encode_state(front)
+    terms = encode_state(frontend)
     return SHAPE % tuple([text(terms[name]) for name, text in TEXTS])

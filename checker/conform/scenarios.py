@@ -100,10 +100,10 @@ def scenario_of_case(name: str, case: CallCase) -> Scenario:
     """
     run = new_call_run(case)
     run.caller.is_shown = False
-    begun, called = run.caller.machine.world, run.calls()
+    backend, called = run.caller.machine.world, run.calls()
     heading = case.heading
     about = heading.about or heading.name
-    return Scenario(name, begun, tuple(steps_of_calls(called)), heading.clauses, about)
+    return Scenario(name, backend, tuple(steps_of_calls(called)), heading.clauses, about)
 
 
 def scenario_of_recording(path: Path) -> Scenario:
@@ -113,11 +113,11 @@ def scenario_of_recording(path: Path) -> Scenario:
 
 def steps_of_calls(called: Iterable[MadeCall]) -> Iterator[Step]:
     """Yield the scenario steps for a case's calls; a restart repeats the last `open`."""
-    last: dict[str, MadeCall] = {}
-    for one in called:
-        if one.call == "open":
-            last[one.frontend] = one
-        yield from steps_of_call(last[one.frontend] if one.call == "restart" else one)
+    last_open: dict[str, MadeCall] = {}
+    for call in called:
+        if call.call == "open":
+            last_open[call.frontend] = call
+        yield from steps_of_call(last_open[call.frontend] if call.call == "restart" else call)
 
 
 def steps_of_call(called: MadeCall) -> Iterator[Step]:
@@ -306,11 +306,12 @@ def fault_answers(faults: tuple[Injected, ...]) -> dict[str, Term]:
 
     They are keyed by the kind of effect, such as `command` or `read`.
     """
-    found: dict[str, Term] = {}
+    answers: dict[str, Term] = {}
     for fault in faults:
         if fault.view != "keep":
             raise UnwritableError("a case cannot inject an answer that changes the view")
         answer: dict[str, Term] = {"reply": written_reply(fault.answer), "done": fault.is_applied}
-        truth: list[Term] = ["ok"] * (fault.at or 0)
-        found[fault.kind] = answer if fault.at is None else [*truth, answer]
-    return found
+        # A fault in the third request is written as ["ok", "ok", fault].
+        unharmed: list[Term] = ["ok"] * (fault.at or 0)
+        answers[fault.kind] = answer if fault.at is None else [*unharmed, answer]
+    return answers

@@ -1,4 +1,8 @@
-"""The settings of a conformance run: the adapter, the scenarios, the limits and known failures."""
+"""The settings of a conformance run: the adapter, the scenarios, the limits and known failures.
+
+A *profile* is a group of calls, such as `roll`, and a *walk* is a random scenario. For example,
+`--profile roll --only 'walk-*'` selects the random scenarios that test rolling.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -66,20 +70,23 @@ class ConformSettings:
         """Return the scenarios to select from: the user's files, or else the built-in ones."""
         profiles = profiles_named(self.profiles)
         try:
-            known = list(read_scenarios(self.files))
+            scenarios = list(read_scenarios(self.files))
         except MalformedError as error:
             raise CommandError(str(error)) from None
         if not self.files:
             needs_walks = needs_random_scenarios(self.only)
             drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
             wanted = (name for name in shipped_names() if name_matches(name, self.only))
-            own = (each.scenario for each in probes() if each.repair in self.required_repairs)
+            repair_probes = (
+                each.scenario for each in probes() if each.repair in self.required_repairs
+            )
             stored = selected_walk_names() if self.walks else ()
             selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
-            known = [*own, *map(shipped_scenario, wanted), *drawn, *selected]
-        names = {one.id for one in known}
+            scenarios = [*repair_probes, *map(shipped_scenario, wanted), *drawn, *selected]
+        names = {scenario.id for scenario in scenarios}
+        # `--only` may name a random scenario whose seed is not among those of this run.
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
-        return known + [one for one in others if one is not None]
+        return scenarios + [scenario for scenario in others if scenario is not None]
 
     def unmatched_options(
         self, available: Sequence[Scenario], selected: Sequence[Scenario]
@@ -98,21 +105,27 @@ class ConformSettings:
         Without the defensive profile, the built-in ones may be played without unrealistic inputs.
         """
         wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
-        has_others = {*self.profiles} != {DEFENSIVE}
+        wants_call_profiles = {*self.profiles} != {DEFENSIVE}
 
-        def is_in_a_profile(one: Scenario) -> bool:
+        def is_in_a_profile(scenario: Scenario) -> bool:
             """Return whether the selected profiles include this scenario."""
-            is_spoken_for = (
-                bool(wanted.intersection(one.reported_profiles)) or not one.reported_profiles
+            tests_wanted_profile = (
+                bool(wanted.intersection(scenario.reported_profiles))
+                or not scenario.reported_profiles
             )
-            if has_others and is_spoken_for and wanted | FOUNDATION >= one.called_profiles:
+            if (
+                wants_call_profiles
+                and tests_wanted_profile
+                and wanted | FOUNDATION >= scenario.called_profiles
+            ):
                 return True
-            return is_defensive and realistic_scenario(one) is not one
+            # The profile `defensive` has each scenario with an unrealistic input.
+            return is_defensive and realistic_scenario(scenario) is not scenario
 
         return [
-            one if is_defensive or one.path else replace(one, may_be_tamed=True)
-            for one in scenarios
-            if name_matches(one.id, self.only) and is_in_a_profile(one)
+            scenario if is_defensive or scenario.path else replace(scenario, may_be_tamed=True)
+            for scenario in scenarios
+            if name_matches(scenario.id, self.only) and is_in_a_profile(scenario)
         ]
 
 
@@ -141,7 +154,11 @@ def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenari
     Scenarios that are generated, at random or from a scope's transitions, are exempt: not every run
     has all of them.
     """
-    names = {*(one.id for one in scenarios), *shipped_names(), *(e.scenario.id for e in probes())}
+    names = {
+        *(one.id for one in scenarios),
+        *shipped_names(),
+        *(probe.scenario.id for probe in probes()),
+    }
     for one in known:
         for name in (one.id, *sorted(one.scenarios or ())):
             if name not in names and not name.startswith(("walk-", "local-")):
@@ -163,8 +180,10 @@ def needs_random_scenarios(only: Sequence[str]) -> bool:
 
 def may_match_prefix(pattern: str, prefix: str) -> bool:
     """Return whether a glob may match a name with this prefix, judging by its literal start."""
-    begun = re.split(r"[*?[]", pattern, maxsplit=1)[0]
-    return begun.startswith(prefix) or (begun != pattern and prefix.startswith(begun))
+    literal_start = re.split(r"[*?[]", pattern, maxsplit=1)[0]
+    return literal_start.startswith(prefix) or (
+        literal_start != pattern and prefix.startswith(literal_start)
+    )
 
 
 def name_matches(name: str, only: Sequence[str]) -> bool:

@@ -1,6 +1,10 @@
 """Serves the reference as an adapter, which the conformance tests can call like any frontend.
 
 Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
+
+The adapter holds only frontends. When a call needs the control plane or a store, it sends that
+request (an *effect*) to the harness, which simulates both. A *view* is a frontend's cached copy of
+the control plane's metadata.
 """
 
 import gc
@@ -62,6 +66,7 @@ class HarnessEffects(environment.Environment):
         if isinstance(answer, environment.CommandAnswer) and isinstance(
             effect, environment.CommandEffect
         ):
+            # The harness says how the view changes: it is replaced, gets the command, or stays.
             match answer.view:
                 case environment.Installed(told):
                     view = as_view(told)
@@ -85,8 +90,8 @@ class HarnessEffects(environment.Environment):
         """
         topic = vnodes.topic_of(command)
         if FETCH in self._repairs and topic is not None:
-            said = self._send_request(messages.FETCH, {"topic": topic})
-            if (listed := messages.FETCHED.decode(said, "answer")) is not None:
+            answer = self._send_request(messages.FETCH, {"topic": topic})
+            if (listed := messages.FETCHED.decode(answer, "answer")) is not None:
                 return with_topic(view, as_view(listed), topic)
         return decide_command(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
 
@@ -118,11 +123,11 @@ class ReferenceAdapter:
         if kind == "call":
             return self._handle_call(message, effect)
         if kind == "snapshot":
-            front = self.brokers[text(message["broker"], "broker")]
+            frontend = self.brokers[text(message["broker"], "broker")]
             return {
                 "type": "state",
                 "id": message["id"],
-                "value": reported_state.encode_state(front),
+                "value": reported_state.encode_state(frontend),
             }
         if kind == "hello":
             return self._welcome()
@@ -152,15 +157,16 @@ class ReferenceAdapter:
         name = text(message["broker"], "broker")
         args = operation.decode(message["args"])
         now = Millis(count(message["now"], "now"))
-        front = self.blank if operation.name == "open" else self.brokers[name]
+        frontend = self.blank if operation.name == "open" else self.brokers[name]
         effects = HarnessEffects(message["id"], now, effect, self.repairs)
         try:
-            front, reply = operation.run(front, args, effects)
+            frontend, reply = operation.run(frontend, args, effects)
         except CrashError as error:
-            said = {"kind": error.kind, "message": str(error)}
-            return {"type": "crash", "id": message["id"], **said}
-        if front is not self.blank:
-            self.brokers[name] = front
+            details = {"kind": error.kind, "message": str(error)}
+            return {"type": "crash", "id": message["id"], **details}
+        # A refused `open` returns the blank frontend, and opens nothing.
+        if frontend is not self.blank:
+            self.brokers[name] = frontend
         answer = messages.reply_message(message["id"], operation.reply.encode(reply))
         if "show" in message and name in self.brokers:
             answer["state"] = reported_state.encode_state(self.brokers[name])
@@ -195,15 +201,15 @@ def loaded_frontend(message: Message, hashing: Options) -> Frontend:
     return frontend_in_state(Frontend(hashed, empty), found)
 
 
-def frontend_in_state(front: Frontend, found: reported_state.State) -> Frontend:
-    """Return a frontend in the state `found`, with the options and the vnode ring of `front`."""
-    view = front.view
+def frontend_in_state(frontend: Frontend, found: reported_state.State) -> Frontend:
+    """Return a frontend in the state `found`, with the options and the vnode ring of `frontend`."""
+    view = frontend.view
     owners = {
         each: metadata_of_vnode(found.view, each, view, found.view.migrating)
         for each in view.vnodes
     }
     parts = {name: getattr(found, name) for name in reported_state.PARTS}
-    return replace(front, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
+    return replace(frontend, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
 
 
 def reference_adapter(

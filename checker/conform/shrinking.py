@@ -1,6 +1,9 @@
 """Shrinks a failing run to the fewest steps and the simplest values that fail in the same way.
 
 Every candidate is played against the adapter itself, so the final run is known to fail.
+
+For example, a run of 60 steps may first shrink to the three that matter. Then a batch of four
+records in one of them becomes a single record, which may make another step needless.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -31,8 +34,8 @@ class StepShrinker(Generic[Item]):
 
         The steps are stored too, so that Python cannot reuse their ids.
         """
-        of: Any = simpler_steps
-        self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
+        simplify: Any = simpler_steps
+        self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(simplify(step)))
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
     def still_fails(self, steps: Sequence[Item]) -> bool:
@@ -55,19 +58,20 @@ class StepShrinker(Generic[Item]):
         return steps
 
     def _try_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...] | None:
+        """Return the steps if they are not empty and still fail, and otherwise None."""
         return steps if steps and self.still_fails(steps) else None
 
     def _simplify_steps(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
         """Simplify each step as far as possible while the run still fails."""
         with best_effort():
-            for at in range(len(steps)):
-                trying = True
-                while trying:
-                    trying = False
-                    for simpler in self._forms(steps[at]):
-                        changed = (*steps[:at], simpler, *steps[at + 1 :])
+            for index in range(len(steps)):
+                has_improved = True
+                while has_improved:
+                    has_improved = False
+                    for simpler in self._forms(steps[index]):
+                        changed = (*steps[:index], simpler, *steps[index + 1 :])
                         if self.still_fails(changed):
-                            steps, trying = changed, True
+                            steps, has_improved = changed, True
                             break
         return steps
 
@@ -94,8 +98,8 @@ def simpler_values(value: Any) -> Iterator[Any]:  # noqa: ANN401 # any argument
         case tuple((Record(), *_)):
             yield from simpler_records(value)
         case tuple() if not hasattr(value, "_fields") and len(value) > 1:
-            for at in range(len(value)):
-                yield (*value[:at], *value[at + 1 :])
+            for index in range(len(value)):
+                yield (*value[:index], *value[index + 1 :])
         case bool():
             return
         case int() if value > 0:
@@ -106,10 +110,10 @@ def simpler_values(value: Any) -> Iterator[Any]:  # noqa: ANN401 # any argument
 
 def simpler_records(records: tuple[Record, ...]) -> Iterator[tuple[Record, ...]]:
     """Yield variants of a batch with fewer records, or with simpler records."""
-    for at, record in enumerate(records):
+    for index, record in enumerate(records):
         if len(records) > 1:
-            yield (*records[:at], *records[at + 1 :])
+            yield (*records[:index], *records[index + 1 :])
         if len(record.value) > 1:
-            yield (*records[:at], replace(record, value=b"v"), *records[at + 1 :])
+            yield (*records[:index], replace(record, value=b"v"), *records[index + 1 :])
         if record.key is not None:
-            yield (*records[:at], replace(record, key=None), *records[at + 1 :])
+            yield (*records[:index], replace(record, key=None), *records[index + 1 :])

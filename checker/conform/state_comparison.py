@@ -1,4 +1,9 @@
-"""Compares the state that an adapter reports with the states that the reference allows."""
+"""Compares the state that an adapter reports with the states that the reference allows.
+
+An adapter may declare fields as *opaque*, which means that it cannot report them. These are
+*masked* (cleared) on both sides. For example, if the harness cannot set the frontend's clock, each
+segment's `opened_at` becomes None.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -19,13 +24,14 @@ class ExpectedState(ExpectedMessage):
     """An expected message with a frontend's state: a snapshot, or a reply that includes it."""
 
     def __init__(
-        self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
+        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
     ) -> None:
-        super().__init__({**before, name: reported_state.encode_state(front)}, look_ahead)
-        self._before, self._name, self._front = before, name, front
+        super().__init__({**before, name: reported_state.encode_state(frontend)}, look_ahead)
+        self._before, self._name, self._front = before, name, frontend
 
     def line(self) -> bytes:
         """Encode the message as a JSON line, using the cached encoding of the state."""
+        # Cut off the closing brace, and append the state as the last field.
         before, text = to_json_bytes(self._before)[:-1], encode_state_text(self._front)
         return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
 
@@ -40,30 +46,32 @@ class StateComparison:
         self._hidden = tuple(name for name in PARTS if name in opaque)
         self._opaque = frozenset(opaque)
         self._reader = reported_state.StateReader(opaque)
-        self._settled: Memoized[Operation] = Memoized(
+        self._masked_operations: Memoized[Operation] = Memoized(
             lambda one: replace(one, settle=self._mask_reply)
         )
 
     def expected_message(
-        self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
+        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
     ) -> ExpectedState | None:
         """Return the message `before` with a frontend's expected state added as field `name`.
 
         Return None if the adapter cannot report some part of its state.
         """
-        return None if self._opaque else ExpectedState(before, name, front, look_ahead)
+        return None if self._opaque else ExpectedState(before, name, frontend, look_ahead)
 
     def matching_frontends(
-        self, fronts: Sequence[Frontend], term: Term
+        self, frontends: Sequence[Frontend], term: Term
     ) -> tuple[tuple[Frontend, ...], State]:
-        """Return those of `fronts` that match a reported state, and the decoded state."""
+        """Return those of `frontends` that match a reported state, and the decoded state."""
         observed = self.decode_state(term)
-        found = tuple(front for front in fronts if self.visible_state(front) == observed)
+        found = tuple(
+            frontend for frontend in frontends if self.visible_state(frontend) == observed
+        )
         return found, observed
 
-    def visible_state(self, front: Frontend) -> State:
+    def visible_state(self, frontend: Frontend) -> State:
         """Return a frontend's state without the fields that the adapter cannot report."""
-        return self._mask_state(reported_state.state_of(front))
+        return self._mask_state(reported_state.state_of(frontend))
 
     def mask_operation(self, operation: Operation) -> Operation:
         """Return the operation, changed so that its reply omits what the adapter cannot report.
@@ -72,7 +80,7 @@ class StateComparison:
         """
         if operation.name != "metadata" or not self._opaque:
             return operation
-        return self._settled(operation)
+        return self._masked_operations(operation)
 
     def _mask_reply(self, reply: object) -> object:
         """Clear the unreportable fields of a metadata reply; leave other replies as they are."""

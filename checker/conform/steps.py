@@ -1,4 +1,10 @@
-"""A run's steps: calls of frontends, and what others do to the control plane and the stores."""
+"""A run's steps: calls of frontends, and what others do to the control plane and the stores.
+
+A *view* is a frontend's cached copy of the control plane's metadata. A step cannot contain the
+current view, because that changes when shrinking removes earlier steps. So it has a placeholder,
+such as `ViewOf("early")` for the metadata at the snapshot named `early`. With `is_logged`, the
+adapter gets each view as the commands that build it.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -79,8 +85,8 @@ Views = tuple[View, LoggedView]
 class RunEnvironment:
     """The simulated environment of a run, and the saved snapshots of its control plane."""
 
-    def __init__(self, begun: Backend) -> None:
-        self.world = begun
+    def __init__(self, backend: Backend) -> None:
+        self.world = backend
         self._remembered: dict[str, Views] = {}
 
     def fork(self) -> "RunEnvironment":
@@ -115,7 +121,7 @@ class RunEnvironment:
 
 
 @Memoized
-def after_outer_event(begun: Backend, step: Step) -> Backend:
+def after_outer_event(backend: Backend, step: Step) -> Backend:
     """Return the environment after another party acts on the control plane or a store.
 
     The result is cached, because shrinking plays a failing run many times. Runs with a common
@@ -123,16 +129,16 @@ def after_outer_event(begun: Backend, step: Step) -> Backend:
     """
     match step:
         case OuterEvent("authority_command", args):
-            return world.apply_outside_command(begun, args["command"], EPOCH)[0]
+            return world.apply_outside_command(backend, args["command"], EPOCH)[0]
         case OuterEvent("store_append" | "store_force" as call, args):
             batch = args["segment"], args["base_offset"], args["records"]
-            return world.append_to_log(begun, *batch, is_forced=call == "store_force")[0]
+            return world.append_to_log(backend, *batch, is_forced=call == "store_force")[0]
         case OuterEvent("store_fence", args):
-            return world.fence_segment_log(begun, args["segment"], args["start_offset"])[0]
+            return world.fence_segment_log(backend, args["segment"], args["start_offset"])[0]
         case OuterEvent("store_drop", args):
-            return world.drop_segment(begun, args["segment"])
+            return world.drop_segment(backend, args["segment"])
         case _:
-            return begun
+            return backend
 
 
 @Memoized
@@ -143,14 +149,14 @@ def fill_views(
 
     Return the arguments for the adapter and for the reference.
     """
-    told, ours, coming = dict(args), dict(args), iter(views)
+    adapter_args, reference_args, remaining_views = dict(args), dict(args), iter(views)
     for name, value in args.items():
         if isinstance(value, ViewOf):
-            view, log = next(coming)
+            view, log = next(remaining_views)
             if value.blank:
                 view, log = empty_unread_vnodes(view, log, value.blank)
-            told[name], ours[name] = (log if is_logged else view), view
-    return told, ours
+            adapter_args[name], reference_args[name] = (log if is_logged else view), view
+    return adapter_args, reference_args
 
 
 @Memoized
@@ -162,6 +168,6 @@ def views_as_logs(args: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 @Memoized
-def plane_views(begun: Backend) -> Views:
+def plane_views(backend: Backend) -> Views:
     """Return an environment's control plane, as a view and as a command log."""
-    return begun.authority, begun.as_log
+    return backend.authority, backend.as_log

@@ -1,4 +1,17 @@
-"""Plays scenarios against an adapter, and finds each one's outcome and conformance level."""
+"""Plays scenarios against an adapter, and finds each one's outcome and conformance level.
+
+An *adapter* is the program that connects the frontend under test to this harness. A `Bench` keeps
+it running, and a `Trial` tests one scenario on it. A scenario that fails is played again to rule
+out flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and
+a wrong state fails at L3, and still reaches L2.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state.
+
+A *walk* is a random scenario. A *repair* is one of our fixes for the known bugs of Malachi's
+protocol. A *probe* is a short scenario that shows whether a frontend has one. The *signature* of a
+mismatch is its outcome, call and wrong field.
+"""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -115,9 +128,9 @@ class Bench:
     """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
-    _knowledge: OracleAnswers | None = None
+    _oracle_answers: OracleAnswers | None = None
     """The key positions and broker rankings that the running adapter has reported."""
-    _left_behind: bytes = b""
+    _last_stderr: bytes = b""
     """The end of the standard error of the adapter that last exited."""
 
     def welcome(self) -> Welcome:
@@ -183,20 +196,20 @@ class Bench:
             return PlayResult(mismatch, 0, self.stderr_tail())
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
-            recorder or channel, welcome, scenario.world, level, self._knowledge, repairs
+            recorder or channel, welcome, scenario.world, level, self._oracle_answers, repairs
         )
         finding = session.run(steps)
-        complaints = b""
+        stderr = b""
         if finding is not None and finding.outcome.startswith("error/"):
-            complaints = self._stop_adapter()
+            stderr = self._stop_adapter()
         elif finding is not None:
-            complaints = self.stderr_tail()
+            stderr = self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(finding, session.calls, complaints, lines, session.holes)
+        return PlayResult(finding, session.calls, stderr, lines, session.holes)
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
-        return self._left_behind if self._channel is None else self._channel.stderr_tail()
+        return self._last_stderr if self._channel is None else self._channel.stderr_tail()
 
     def finish(self) -> None:
         """Let the adapter end by itself, and keep its ending unless the exit code is 0."""
@@ -214,22 +227,22 @@ class Bench:
         """Start the adapter unless it is running, and return its channel and its `Welcome`."""
         if self._channel is None:
             if self.restarts > self.limits.restarts:
-                said = f"the adapter was started {self.restarts} times, and had to be again"
-                raise StartError(said, self._left_behind)
+                text = f"the adapter was started {self.restarts} times, and had to be again"
+                raise StartError(text, self._last_stderr)
             self.restarts += 1
             try:
                 self._channel = self.connect()
                 self._welcome = greet(self._channel, self.limits)
             except ChannelError as error:
-                # Who was not greeted is not played with.
-                complaints = self._stop_adapter()
+                # An adapter is unusable without a valid welcome.
+                stderr = self._stop_adapter()
                 if error.outcome == "error/protocol":
                     raise
-                raise start_error(error, complaints) from None
+                raise start_error(error, stderr) from None
             except StartError:
                 self._stop_adapter()
                 raise
-            self._knowledge = OracleAnswers(self._welcome.capabilities)
+            self._oracle_answers = OracleAnswers(self._welcome.capabilities)
         assert self._welcome is not None
         return self._channel, self._welcome
 
@@ -238,9 +251,9 @@ class Bench:
         channel, self._channel = self._channel, None
         if channel is None:
             return b""
-        self._left_behind = channel.stderr_tail()
+        self._last_stderr = channel.stderr_tail()
         channel.close()
-        return self._left_behind
+        return self._last_stderr
 
 
 repairs_of = cache(Repairs)
@@ -260,18 +273,18 @@ def why_unplayable(welcome: Welcome, probe: RepairProbe) -> Seen | None:
     return "unsupported" if is_unfit else None
 
 
-def start_error(error: ChannelError, complaints: bytes) -> StartError:
+def start_error(error: ChannelError, stderr: bytes) -> StartError:
     """Return the error for an adapter that sent no welcome.
 
     If the adapter exited after writing a single line, that line is included as the reason.
     """
-    said = f"the adapter did not start: it {error}"
+    text = f"the adapter did not start: it {error}"
     if error.outcome == "error/timeout":
-        return StartError(f"{said}; --start-ms gives it more time", complaints)
-    reason = complaints.strip()
+        return StartError(f"{text}; --start-ms gives it more time", stderr)
+    reason = stderr.strip()
     if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
-        return StartError(said, complaints)
-    return StartError(f"{said} and said: {printable(reason.decode(errors='replace'))}")
+        return StartError(text, stderr)
+    return StartError(f"{text} and said: {printable(reason.decode(errors='replace'))}")
 
 
 def run_scenario(
@@ -306,6 +319,7 @@ class Trial:
         try:
             lack = missing_features(bench.welcome(), scenario)
         except ChannelError:
+            # Playing the scenario meets the same error, and reports it.
             lack = ""
         if lack:
             missing = tuple(sorted(scenario.ops - bench.welcome().ops))
@@ -325,7 +339,7 @@ class Trial:
         try:
             return self._confirm_failure(first, first.finding)
         except StartError as error:
-            # It could be started before this scenario.
+            # It did start before, so this scenario's failure is still worth reporting.
             note = f"the adapter could not be started again: {error}"
             return self._stopped_result(first, first.finding, note)
 
@@ -342,7 +356,7 @@ class Trial:
         return first
 
     def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
-        """Return the mismatch, with the clause of a repair if the lack of that explains it."""
+        """Return the mismatch, with the rule of a repair if the lack of that explains it."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
@@ -351,6 +365,7 @@ class Trial:
 
         repairs = self.bench.repairs(self.scenario.demanded)
         repair = missing_repair(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        # A built-in probe tests one repair, so any failure in it counts against that repair.
         if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
         return finding if repair is None else replace(finding, clause=repair.clause)
@@ -363,7 +378,7 @@ class Trial:
                 return replace(finding, bug=name, same_as=cause if is_walk else None)
         return finding
 
-    def _of_other_bugs(
+    def _without_repeated_bugs(
         self, further: tuple[ShrunkFailure, ...], first: CallMismatch
     ) -> tuple[ShrunkFailure, ...]:
         """Return the further failures of a walk, without those that repeat a known bug."""
@@ -398,27 +413,27 @@ class Trial:
         steps = self.scenario.steps[: finding.step + 1]
         return self._make_result(played, finding.outcome, finding=finding, steps=steps, note=note)
 
-    def _confirm_failure(self, first: PlayResult, found: CallMismatch) -> ScenarioResult:
+    def _confirm_failure(self, first: PlayResult, mismatch: CallMismatch) -> ScenarioResult:
         """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
         again = self._play(self.scenario.steps)
         if failure_signature(again) != failure_signature(first):
             once, then = (failure_signature(each) or "pass" for each in (first, again))
             note = f"once {once}, then {then}"
-            return ScenarioResult(self.scenario, "flaky", None, first.calls, found, note=note)
-        if found.outcome.startswith("error/"):
-            self.bench.fatal.add(found.signature)
-            return self._stopped_result(first, found)
-        small, near = self._shrink(self.scenario.steps, found)
-        shown = self._play(small)
-        further = tuple(self._further_failures(found))
-        finding = replace(self._with_repair_clause(shown.finding or found, small), near=near)
+            return ScenarioResult(self.scenario, "flaky", None, first.calls, mismatch, note=note)
+        if mismatch.outcome.startswith("error/"):
+            self.bench.fatal.add(mismatch.signature)
+            return self._stopped_result(first, mismatch)
+        shrunk, near = self._shrink(self.scenario.steps, mismatch)
+        replayed = self._play(shrunk)
+        further = tuple(self._further_failures(mismatch))
+        finding = replace(self._with_repair_clause(replayed.finding or mismatch, shrunk), near=near)
         finding = self._with_known_bug(finding)
-        behind = self._of_other_bugs(further, finding)
+        behind = self._without_repeated_bugs(further, finding)
         level = self._retry_at_lower_levels(finding.outcome)
         more = {
-            "steps": small,
-            "lines": shown.lines,
-            "complaints": shown.complaints,
+            "steps": shrunk,
+            "lines": replayed.lines,
+            "complaints": replayed.complaints,
             "behind": behind,
         }
         return self._make_result(first, finding.outcome, level, finding=finding, **more)
@@ -436,8 +451,8 @@ class Trial:
             return steps[: finding.step + 1], frozenset()
         near: set[CauseKey] = set()
         scenario = replace(self.scenario, steps=steps)
-        small = shrink_scenario(self.bench, scenario, finding, self.level, near)
-        return small, frozenset(near)
+        shrunk = shrink_scenario(self.bench, scenario, finding, self.level, near)
+        return shrunk, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
         """Replay a random scenario without its failing steps; yield up to `BEHIND` failures.
@@ -446,35 +461,36 @@ class Trial:
         """
         if not self.scenario.id.startswith(WALK):
             return
-        causes, steps = (
-            {(first.cause, first.suspects)},
-            without_failing_step(self.scenario.steps, first),
-        )
+        causes = {(first.cause, first.suspects)}
+        steps = without_failing_step(self.scenario.steps, first)
         for _ in range(BEHIND):
-            found = self._play(steps).finding
-            if found is None:
+            mismatch = self._play(steps).finding
+            if mismatch is None:
                 return
-            small = steps[: found.step + 1]
-            if found.outcome.startswith("error/"):
-                if failure_signature(self._play(steps)) == found.signature:
-                    yield ShrunkFailure(found, small)
+            shrunk = steps[: mismatch.step + 1]
+            if mismatch.outcome.startswith("error/"):
+                # The adapter broke down. Report that if it is reproducible, and look no further.
+                if failure_signature(self._play(steps)) == mismatch.signature:
+                    yield ShrunkFailure(mismatch, shrunk)
                 return
-            if (found.cause, found.suspects) in causes:
-                steps = without_failing_step(steps, found, is_op_left_out=True)
+            if (mismatch.cause, mismatch.suspects) in causes:
+                # The same failure again. Drop all later calls of its kind, to get past it.
+                steps = without_failing_step(steps, mismatch, is_op_left_out=True)
                 continue
-            causes.add((found.cause, found.suspects))
-            small, near = self._shrink(small, found)
-            shown = self._play(small).finding
-            if shown is None or shown.signature != found.signature:
+            causes.add((mismatch.cause, mismatch.suspects))
+            shrunk, near = self._shrink(shrunk, mismatch)
+            replayed = self._play(shrunk).finding
+            if replayed is None or replayed.signature != mismatch.signature:
                 return
-            yield ShrunkFailure(replace(shown, near=near), small)
-            steps = without_failing_step(steps, found)
+            yield ShrunkFailure(replace(replayed, near=near), shrunk)
+            steps = without_failing_step(steps, mismatch)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
         """Replay a failed scenario at lower levels, and return the highest that passes, if any."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":
+                # The wrong reply was well-formed, which is all that L0 asks.
                 return "L0"
             finding = self.bench.play(self.scenario, self.scenario.steps, level).finding
             if finding is None:
@@ -486,15 +502,15 @@ class Trial:
 
 
 def without_failing_step(
-    steps: tuple[Step, ...], found: CallMismatch, *, is_op_left_out: bool = False
+    steps: tuple[Step, ...], mismatch: CallMismatch, *, is_op_left_out: bool = False
 ) -> tuple[Step, ...]:
     """Drop the failing step, and with `is_op_left_out` all later calls of the same function."""
-    rest = steps[found.step + 1 :]
+    rest = steps[mismatch.step + 1 :]
     if is_op_left_out:
         rest = tuple(
-            each for each in rest if not (isinstance(each, BrokerCall) and each.op == found.op)
+            each for each in rest if not (isinstance(each, BrokerCall) and each.op == mismatch.op)
         )
-    return (*steps[: found.step], *rest)
+    return (*steps[: mismatch.step], *rest)
 
 
 def failure_signature(played: PlayResult) -> str:

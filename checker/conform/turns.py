@@ -1,4 +1,18 @@
-"""Checks one call, message by message, against every behaviour that is allowed for it."""
+"""Checks one call, message by message, against every behaviour that is allowed for it.
+
+An *effect* is a request that a frontend makes during a call: a command to the control plane, an
+append, a read or a policy lookup. A `Behaviour` is one allowed course of the call: its effects with
+their answers (`exchanges`), its reply, and the frontend's new state. Each message of the adapter
+rules out the behaviours that would have sent another.
+
+For example, a produce may append to range 1 and then to range 2, or the other way round. If the
+adapter begins with range 2, only the second behaviour is left. If it then replies without another
+append, none is left, and that is a mismatch.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state. For speed, the next message is predicted. If it
+arrives, the channel returns the predicted object itself, so `is` recognises it without decoding.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
@@ -37,6 +51,13 @@ OVER = Failed("the run is over")
 """The error with which every request of the adapter is answered after the first mismatch."""
 
 
+class Prediction(NamedTuple):
+    """A message that the adapter should send, and the effect or the reply that it encodes."""
+
+    message: messages.Message
+    content: object
+
+
 class CallEnd(NamedTuple):
     """The result of a call: the frontend's remaining possible states, and the environment."""
 
@@ -54,7 +75,7 @@ class CallChecker:
     def __init__(
         self,
         asked: CallInput,
-        ways: list[Behaviour],
+        behaviours: list[Behaviour],
         others: Iterator[Behaviour] | None,
         world: environment.Backend,
         level: messages.Level,
@@ -65,28 +86,30 @@ class CallChecker:
         repairs: Repairs,
     ) -> None:
         self._repairs = repairs
-        self._asked = asked
+        self._call = asked
         self._world = world
         self._level = level
-        self._number = number
+        self._call_id = number
         self._is_logged = is_logged
         self._is_shown = is_shown
         """Whether the reply may include a state, which the session checks."""
-        self._last = last
-        self._alive = ways
-        self._others = others
-        self._seen: list[Effect] = []
-        self._script = environment.FaultSchedule(asked.faults)
-        self._due: tuple[messages.Message, object] | None = None
+        self._build_last_message = last
+        self._candidates = behaviours
+        """The allowed behaviours that match all messages so far."""
+        self._reordered = others
+        """The behaviours with another order of ranges, until they are needed as candidates."""
+        self._requests: list[Effect] = []
+        self._faults = environment.FaultSchedule(asked.faults)
+        self._prediction: Prediction | None = None
         """The message that the adapter should send next, and its decoded content."""
-        self._is_loose = False
+        self._accepts_any_request = False
         """Whether the adapter's commands, appends and reads are answered without a check.
 
         They are not checked below the conformance level L2, or where the specification allows any.
         """
-        self._heard: list[StoreRead] = []
+        self._store_reads: list[StoreRead] = []
         """The replies that stores gave to this call's reads."""
-        self._is_typed = is_documented(asked.operation.name, asked.args)
+        self._has_valid_arguments = is_documented(asked.operation.name, asked.args)
         """Whether the arguments have their documented types; if not, any reply is allowed."""
         self.finding: CallMismatch | None = None
         self.replies: tuple[object, ...] = ()
@@ -99,32 +122,36 @@ class CallChecker:
         """
         if self.finding is not None:
             return None
-        one, at = self._alive[0], len(self._seen)
-        if at < len(one.exchanges) and not self._is_loose:
-            asked = one.exchanges[at].effect
-            message = effect_message(at + 1, self._number, environment.KINDS[type(asked)], asked)
-            self._due = message, asked
+        behaviour, index = self._candidates[0], len(self._requests)
+        if index < len(behaviour.exchanges) and not self._accepts_any_request:
+            asked = behaviour.exchanges[index].effect
+            message = effect_message(
+                index + 1, self._call_id, environment.KINDS[type(asked)], asked
+            )
+            self._prediction = Prediction(message, asked)
             return ExpectedMessage(message)
-        message = reply_message(self._number, self._asked.operation.reply.encode(one.reply))
-        last = self._last(message, one.front, self._world)
-        self._due = None if last is None else (last.message, one.reply)
+        message = reply_message(self._call_id, self._call.operation.reply.encode(behaviour.reply))
+        last = self._build_last_message(message, behaviour.front, self._world)
+        self._prediction = None if last is None else Prediction(last.message, behaviour.reply)
         return last
 
     def _read_effect(self, message: messages.Message) -> tuple[Kind, Effect]:
         """Validate an adapter's request, such as a read; return its kind and its content."""
-        if self._due is not None and message is self._due[0]:
-            asked: Any = self._due[1]
+        if self._prediction is not None and message is self._prediction.message:
+            asked: Any = self._prediction.content
             return environment.KINDS[type(asked)], asked
         if messages.type_of(message) != "effect":
-            said = f"said {messages.type_of(message)[:60]} instead of an effect"
-            raise ChannelError("error/protocol", said)
+            reason = f"said {messages.type_of(message)[:60]} instead of an effect"
+            raise ChannelError("error/protocol", reason)
         try:
             found = messages.read_effect(message)
         except MalformedError as error:
             raise ChannelError("error/protocol", str(error)) from None
-        if message["call"] != self._number:
-            said = f"an effect of call {describe(message['call'])} came during call {self._number}"
-            raise ChannelError("error/protocol", said)
+        if message["call"] != self._call_id:
+            reason = (
+                f"an effect of call {describe(message['call'])} came during call {self._call_id}"
+            )
+            raise ChannelError("error/protocol", reason)
         return found
 
     def answer_request(self, message: messages.Message) -> messages.Message:
@@ -143,19 +170,24 @@ class CallChecker:
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
         """Check an adapter's request, drop behaviours that it rules out, and return its answer."""
         if isinstance(effect, environment.PolicyEffect):
+            # A lookup changes nothing, so it is allowed at any time.
             return self._world.policies.get(effect.name)
         if self.finding is not None:
+            # The call has failed already. Errors lead the adapter to its end.
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
-        if self._is_loose or not self._accept_request(effect):
+        if self._accepts_any_request or not self._accept_request(effect):
             return self._answer_unexpected(kind, effect)
-        self._seen.append(effect)
-        fault = self._script.next_fault(kind, effect)
-        at = len(self._seen) - 1
-        exchange = self._alive[0].exchanges[at]
+        self._requests.append(effect)
+        fault = self._faults.next_fault(kind, effect)
+        index = len(self._requests) - 1
+        exchange = self._candidates[0].exchanges[index]
         self._remember_read(effect, exchange.answer, fault)
-        if len(self._alive) > 1:
+        if len(self._candidates) > 1:
+            # The adapter gets the first candidate's answer, which rules out those with another.
             answer = exchange.answer
-            self._alive = [each for each in self._alive if each.exchanges[at].answer == answer]
+            self._candidates = [
+                each for each in self._candidates if each.exchanges[index].answer == answer
+            ]
         self._world = exchange.world
         return exchange.answer
 
@@ -165,14 +197,16 @@ class CallChecker:
         No mismatch is recorded below level L2, or if the specification leaves this request open.
         """
         if self._level in {"L0", "L1"} or self._is_optional(effect):
-            self._is_loose = True
-            self._seen.append(effect)
-            fault = self._script.next_fault(kind, effect)
-            view = self._alive[0].front.view
-            settled = environment.perform_request(self._world, effect, fault, view, self._asked.now)
-            self._world = settled.world
-            self._remember_read(effect, settled.answer, fault)
-            return settled.answer
+            self._accepts_any_request = True
+            self._requests.append(effect)
+            fault = self._faults.next_fault(kind, effect)
+            view = self._candidates[0].front.view
+            performed = environment.perform_request(
+                self._world, effect, fault, view, self._call.now
+            )
+            self._world = performed.world
+            self._remember_read(effect, performed.answer, fault)
+            return performed.answer
         self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
         return self._answer_to(kind, effect)
 
@@ -181,11 +215,11 @@ class CallChecker:
 
         Extra reads of the range are allowed, and any request if the arguments have wrong types.
         """
-        if not self._is_typed:
+        if not self._has_valid_arguments:
             return True
-        op, args = self._asked.operation.name, self._asked.args
+        op, args = self._call.operation.name, self._call.args
         return isinstance(effect, environment.ReadEffect) and any(
-            is_read_allowed(each.front, op, args["range"], effect) for each in self._alive
+            is_read_allowed(each.front, op, args["range"], effect) for each in self._candidates
         )
 
     def _remember_read(
@@ -194,20 +228,20 @@ class CallChecker:
         """If the adapter's request is a read, remember it together with the store's reply."""
         if isinstance(effect, environment.ReadEffect):
             assert isinstance(answer, ReadReply)
-            self._heard.append(StoreRead(effect, answer, fault is None))
+            self._store_reads.append(StoreRead(effect, answer, fault is None))
 
     def _accept_request(self, effect: Effect) -> bool:
         """Return whether the specification allows the adapter to send this request next.
 
         If so, drop the allowed behaviours that send something else.
         """
-        at = len(self._seen)
-        found = [each for each in self._alive if is_request_at(each, at, effect)]
-        if not found and self._others is not None:
+        index = len(self._requests)
+        found = [each for each in self._candidates if is_request_at(each, index, effect)]
+        if not found and self._reordered is not None:
             self._allow_other_orders()
-            found = [each for each in self._alive if is_request_at(each, at, effect)]
+            found = [each for each in self._candidates if is_request_at(each, index, effect)]
         if found:
-            self._alive = found
+            self._candidates = found
         return bool(found)
 
     def _allow_other_orders(self) -> None:
@@ -215,38 +249,42 @@ class CallChecker:
 
         Only orders that match the adapter's requests so far are added.
         """
-        if self._others is None:
+        if self._reordered is None:
             return
-        seen = len(self._seen)
-        self._alive += [
+        seen = len(self._requests)
+        self._candidates += [
             each
-            for each in self._others
-            if [one.effect for one in each.exchanges[:seen]] == self._seen
+            for each in self._reordered
+            if [behaviour.effect for behaviour in each.exchanges[:seen]] == self._requests
         ]
-        self._others = None
+        self._reordered = None
 
     def finish_call(self, message: messages.Message) -> CallEnd:
         """Check the message that ends the call, and return the frontend's possible states.
 
         If the message is not allowed, the mismatch is recorded in `finding`.
         """
-        is_due = self._due is not None and message is self._due[0]
-        if is_due and self._due is not None:
-            self.replies = (self._due[1],)
-        if not is_due:
+        is_predicted = self._prediction is not None and message is self._prediction.message
+        if is_predicted and self._prediction is not None:
+            self.replies = (self._prediction.content,)
+        if not is_predicted:
             self._check_last_message(message)
-        elif len(self._alive) > 1:
-            self._check_reply(self._alive[0].reply)
-        states = tuple(PossibleState(each.front, each.holes, each.choices) for each in self._alive)
+        elif len(self._candidates) > 1:
+            self._check_reply(self._candidates[0].reply)
+        states = tuple(
+            PossibleState(state.front, state.holes, state.choices) for state in self._candidates
+        )
         if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
             return CallEnd(states, self._world)
-        found: dict[Frontend, PossibleState] = {}
-        for each in states:
-            same = found.get(each.front, each)
-            holes, choices = same.holes | each.holes, same.choices & each.choices
-            found[each.front] = PossibleState(same.front, holes, choices)
-        return CallEnd(tuple(found.values()), self._world)
+        # Merge the candidates that end in the same state. A choice binds the frontend only if all
+        # of them have made it.
+        by_frontend: dict[Frontend, PossibleState] = {}
+        for state in states:
+            same = by_frontend.get(state.front, state)
+            holes, choices = same.holes | state.holes, same.choices & state.choices
+            by_frontend[state.front] = PossibleState(same.front, holes, choices)
+        return CallEnd(tuple(by_frontend.values()), self._world)
 
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
@@ -256,12 +294,12 @@ class CallChecker:
         names = ("value",) if kind == "reply" else ("kind", "message")
         is_shown = self._is_shown and kind == "reply" and "state" in message
         messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
-        check_message_id(message, self._number)
+        check_message_id(message, self._call_id)
         if self.finding is None:
             if kind == "crash":
                 self._check_crash(message)
             else:
-                operation = self._asked.operation
+                operation = self._call.operation
                 observed = operation.reply.decode(message["value"], "reply")
                 # In one process, a codec may return the very value that it encoded last.
                 self.replies = (operation.settle(as_transmitted(observed)),)
@@ -272,17 +310,17 @@ class CallChecker:
 
         Some languages raise an exception for an invalid argument instead of returning an error.
         """
-        kind, said = text(message["kind"], "kind"), text(message["message"], "message")
-        if (
-            kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
-        ) or self._accept_invalid_input():
+        kind, reason = text(message["kind"], "kind"), text(message["message"], "message")
+        is_refusal = kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
+        if is_refusal or self._accept_invalid_input():
             return
-        self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
+        self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {reason[:200]}")
 
     def _check_reply(self, observed: object) -> None:
         """Record a mismatch unless this reply is allowed after the call's earlier messages."""
         if self._accept_reply(observed):
             return
+        # The alternatives that cost more to compute are tried only now.
         self._allow_other_orders()
         is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
         if is_accepted or self._accept_invalid_input():
@@ -296,11 +334,13 @@ class CallChecker:
 
     def _accept_reply(self, observed: object) -> bool:
         """Return whether this reply is allowed now; if so, keep only the behaviours that match."""
-        is_any = self._checks_only_reply()
-        same = (each for each in self._alive if each.reply == observed)
-        found = [each for each in same if is_any or len(each.exchanges) == len(self._seen)]
+        ignores_requests = self._checks_only_reply()
+        same = (each for each in self._candidates if each.reply == observed)
+        found = [
+            each for each in same if ignores_requests or len(each.exchanges) == len(self._requests)
+        ]
         if found:
-            self._alive = found
+            self._candidates = found
         return bool(found)
 
     def _accept_read_reply(self, observed: object) -> bool:
@@ -308,13 +348,15 @@ class CallChecker:
 
         If so, keep only the allowed behaviours that end in this reply.
         """
-        if self._asked.operation.name not in READS.calls:
+        if self._call.operation.name not in READS.calls:
             return False
-        fronts = list({id(each.front): each.front for each in self._alive}.values())
-        found = allowed_read_results(self._asked, fronts, self._world, self._heard, self._repairs)
+        frontends = list({id(each.front): each.front for each in self._candidates}.values())
+        found = allowed_read_results(
+            self._call, frontends, self._world, self._store_reads, self._repairs
+        )
         kept = [each for each in found if each.reply == observed]
         if kept:
-            self._alive = kept
+            self._candidates = kept
         return bool(kept)
 
     def _accept_invalid_input(self) -> bool:
@@ -322,44 +364,43 @@ class CallChecker:
 
         Unless the call is a query, the state of the frontend is unknown afterwards.
         """
-        if self._is_typed:
+        if self._has_valid_arguments:
             return False
-        if not self._asked.operation.is_query:
-            self._alive = []
+        if not self._call.operation.is_query:
+            self._candidates = []
         return True
 
     def _checks_only_reply(self) -> bool:
         """Return whether only the reply is checked, not the commands and reads before it."""
-        is_reader = self._asked.operation.name in READS.calls
-        return self._is_loose or is_reader or self._level in {"L0", "L1"}
+        is_reader = self._call.operation.name in READS.calls
+        return self._accepts_any_request or is_reader or self._level in {"L0", "L1"}
 
     def _may_reply_now(self) -> bool:
         """Return whether the call may reply now, with no further command, append or read."""
         return self._checks_only_reply() or any(
-            len(each.exchanges) == len(self._seen) for each in self._alive
+            len(each.exchanges) == len(self._requests) for each in self._candidates
         )
 
-    def _record_mismatch(self, outcome: Outcome, observed: object, said: str) -> None:
-        """Record a mismatch, with the allowed messages and the clause that it breaks."""
+    def _record_mismatch(self, outcome: Outcome, observed: object, reason: str) -> None:
+        """Record a mismatch, with the allowed messages and the rule that it breaks."""
         self._allow_other_orders()
-        at = len(self._seen)
+        index = len(self._requests)
         is_effect = outcome == "fail/effect"
         predicted = (
-            predicted_message(each, at) if is_effect else each.reply for each in self._alive
+            predicted_message(each, index) if is_effect else each.reply for each in self._candidates
         )
         allowed = tuple(dict.fromkeys(predicted))
         path = "effect" if is_effect else "reply"
         places = () if observed is None else mismatches.closest_differences(allowed, observed, path)
-        op = self._asked.operation.name
+        op = self._call.operation.name
         first = places[0].path if places else ""
         if is_effect:
             clause = mismatches.clause_of_effect(op, allowed[0], first)
         else:
-            clause = mismatches.clause_of_refusal(
-                op, (*allowed[:1], observed)
-            ) or mismatches.clause_of_reply(op, first)
+            of_refusal = mismatches.clause_of_refusal(op, (*allowed[:1], observed))
+            clause = of_refusal or mismatches.clause_of_reply(op, first)
         self.finding = CallMismatch(
-            outcome, 0, "", op, said, clause or clause_of_call(op), observed, allowed, places
+            outcome, 0, "", op, reason, clause or clause_of_call(op), observed, allowed, places
         )
 
     def _with_logged_view(self, value: Answer) -> Answer:
@@ -370,15 +411,15 @@ class CallChecker:
             and isinstance(value.view, Installed)
         ):
             return value
-        told, world = value.view.view, self._world
-        log = world.as_log if told is world.authority else command_log(told)
+        view, world = value.view.view, self._world
+        log = world.as_log if view is world.authority else command_log(view)
         return CommandAnswer(value.reply, Installed(log))
 
 
 def reordered_behaviours(
-    asked: CallInput,
-    fronts: tuple[Frontend, ...],
-    ways: list[Behaviour],
+    call: CallInput,
+    frontends: tuple[Frontend, ...],
+    behaviours: list[Behaviour],
     world: environment.Backend,
     repairs: Repairs,
 ) -> Iterator[Behaviour] | None:
@@ -388,33 +429,35 @@ def reordered_behaviours(
     But a call that was refused may not have needed all key positions and broker rankings, so its
     result is computed now, while the adapter can still be asked for them.
     """
-    if asked.operation.grouped is None:
+    if call.operation.grouped is None:
         return None
     others = (
         each
-        for front in fronts
-        for each in behaviours_in_other_orders(asked, front, world, repairs)
+        for frontend in frontends
+        for each in behaviours_in_other_orders(call, frontend, world, repairs)
     )
-    is_whole = not any(isinstance(each.reply, Refusal) for each in ways)
-    is_asked = asked.operation.grouped.is_hashed and not is_whole
-    return iter(list(others)) if is_asked else others
+    is_never_refused = not any(isinstance(each.reply, Refusal) for each in behaviours)
+    may_need_hashes = call.operation.grouped.is_hashed and not is_never_refused
+    return iter(list(others)) if may_need_hashes else others
 
 
 def check_message_id(message: messages.Message, number: int) -> None:
     """Raise MalformedError unless a message has the id `number`. True does not count as 1."""
     if message["id"] != number or message["id"] is True:
-        said = f"the id is {describe(message['id'])}, and that of the message was {number}"
-        raise MalformedError(said)
+        reason = f"the id is {describe(message['id'])}, and that of the message was {number}"
+        raise MalformedError(reason)
 
 
-def is_request_at(one: Behaviour, at: int, effect: Effect) -> bool:
-    """Return whether a predicted behaviour sends `effect` as its request number `at` (from 0)."""
-    if at >= len(one.exchanges):
+def is_request_at(behaviour: Behaviour, index: int, effect: Effect) -> bool:
+    """Return whether a behaviour sends `effect` as its request number `index` (from 0)."""
+    if index >= len(behaviour.exchanges):
         return False
-    asked = one.exchanges[at].effect
+    asked = behaviour.exchanges[index].effect
     return asked is effect or asked == effect
 
 
-def predicted_message(one: Behaviour, at: int) -> object:
-    """Return request number `at` (from 0) of a predicted call; after the last, its reply."""
-    return one.exchanges[at].effect if at < len(one.exchanges) else one.reply
+def predicted_message(behaviour: Behaviour, index: int) -> object:
+    """Return request number `index` (from 0) of a predicted call; after the last, its reply."""
+    return (
+        behaviour.exchanges[index].effect if index < len(behaviour.exchanges) else behaviour.reply
+    )

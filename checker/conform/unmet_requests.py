@@ -43,12 +43,14 @@ def unmet_requests(
 
 
 def _tests_profile(scenario: Scenario, profile: str) -> bool:
+    """Whether a scenario tests a profile (group of calls), beyond using it for its setup."""
     if profile == DEFENSIVE:
         return realistic_scenario(scenario) is not scenario
     return profile in {*scenario.reported_profiles, *(scenario.called_profiles - FOUNDATION)}
 
 
 def _is_drawn_from(scenario: Scenario, seeds: range) -> bool:
+    """Whether a scenario is a random one, such as `walk-core-3`, with one of these seeds."""
     name = scenario.id
     if scenario.path is not None or not name.startswith(WALK) or name.startswith(PREFIX):
         return False

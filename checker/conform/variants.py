@@ -1,7 +1,16 @@
 """Builds the variants of a call: the ways in which a frontend with repairs may execute it.
 
-A repair is a wrapper around the call, so it combines with a remedy, a seeded defect, or a choice
+A repair is a wrapper around the call, so it combines with a fix, a seeded defect, or a choice
 that the specification leaves open.
+
+A *repair* is one of our fixes for the known bugs of Malachi's protocol. A user's frontend may have
+only some repairs, and may implement them differently. For example, if the optional repairs A and B
+change a call, it may run with both, with either, or with neither.
+
+- `FETCH` updates the frontend's view (its cached metadata) from the control plane after a command.
+- `HORIZON` stops reads at the high-water mark, and `STEADY` keeps that mark from falling.
+- `AT_EDGE` opens a new segment at the end of the last sealed one.
+- `PAST_CLOSED` avoids a segment that has refused a batch.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -78,6 +87,7 @@ def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool])
     names = [each for each in REPAIRS if each in repairs.demanded and _changes_call(each, op)]
     if not names or not passes(repairs.with_optional(names)):
         return None
+    # Blame the first repair that makes the call fail when only that one is required.
     alone = (each for each in names if not passes(repairs.with_optional({*names} - {each})))
     return REPAIRS[next(alone, names[0])]
 
@@ -100,7 +110,7 @@ class Variant(NamedTuple):
 def call_variants(
     op: str,
     repairs: Repairs,
-    front: Frontend,
+    frontend: Frontend,
     args: Arguments,
     world: Backend,
     reads: Iterable[ReadEffect] = (),
@@ -109,19 +119,30 @@ def call_variants(
 
     The way with all repairs comes first. `reads` are the frontend's store reads in this call.
     """
-    topics = {*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}
-    has_topics = len(topics) > 1
+    topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(world.authority).topics}
+    has_several_topics = len(topics) > 1
     repaired = _repair_combinations(op, repairs)
-    yield from (each for each in repaired if has_topics or each.bring is not forms.fetch_vnode)
+    # With one topic, fetching its whole vnode is the same as fetching the topic.
+    yield from (
+        each for each in repaired if has_several_topics or each.bring is not forms.fetch_vnode
+    )
     if op == "put_cache" and "no-replay" in repairs.all_names:
-        older = forms.maybe_newer_topics(front.view, as_view(args["view"]), world)
-        subsets = (some for n in range(len(older)) for some in combinations(older, len(older) - n))
+        # A refresh may keep any of the topics in which the frontend is ahead. Try large sets first.
+        topics_to_keep = forms.maybe_newer_topics(frontend.view, as_view(args["view"]), world)
+        subsets = (
+            some
+            for n in range(len(topics_to_keep))
+            for some in combinations(topics_to_keep, len(topics_to_keep) - n)
+        )
         yield from (_keep_topics_variant(repairs, some) for some in islice(subsets, MOST))
     if op in READS and HORIZON in repairs.optional:
-        low, own = forms.lowest_horizon(front, args["range"]), args["range"]
-        high = max(front.offsets.get(own, 0), reference.horizon(front, own))
-        asked = (each.offset + each.max for each in reads if each.segment.range_id == own)
-        ends = {*range(low, min(high + 1, low + MOST)), *(each for each in asked if each > low)}
+        # The frontend's high-water mark is hidden. Try each value that it can have, and each
+        # offset at which one of its reads from a store ended.
+        range_id = args["range"]
+        low = forms.lowest_horizon(frontend, range_id)
+        high = max(frontend.offsets.get(range_id, 0), reference.horizon(frontend, range_id))
+        read_ends = (each.offset + each.max for each in reads if each.segment.range_id == range_id)
+        ends = {*range(low, min(high + 1, low + MOST)), *(each for each in read_ends if each > low)}
         yield from (_horizon_variant(op, repairs, end - low) for end in sorted(ends))
 
 
@@ -134,11 +155,13 @@ def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
     optional = [each for each in REPAIRS if each in repairs.optional and _changes_call(each, op)]
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks
-    last: tuple[Function, ...] = ()
+    outermost: tuple[Function, ...] = ()
     if HORIZON in repairs.optional and STEADY not in repairs.all_names and not CALLS[op].is_query:
-        last = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
+        # Without `STEADY`, the high-water mark falls when the next offset does.
+        outermost = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
+    # Alternative implementations are tried only if no repair is left out.
     found = [
-        each._replace(changes=each.changes + last)
+        each._replace(changes=each.changes + outermost)
         for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
         for each in islice(_implementations(op, repairs, left_out), 1 if left_out else None)
     ]
@@ -154,6 +177,8 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
     is_fetched = FETCH in names and _changes_call(FETCH, op)
     bring = forms.fetch_topic if is_fetched else None
     yield Variant(repair_wrappers(op, names), bring)
+    # An alternative has three parts: the wrappers for the other repairs (`inner`), whether a failed
+    # call keeps the fetched view (`outer`), and how much is fetched.
     inner = [repair_wrappers(op, names - {FETCH})]
     if op in PRODUCES and AT_EDGE in names:
         by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
@@ -165,7 +190,8 @@ def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> It
     yield Variant(repair_wrappers(op, names), forms.fetch_vnode)
     outer: list[tuple[Function, ...]] = [(partial(forms.keep_every_view, ALIKE.get(op, op)),)]
     # A broker whose command function alone was repaired drops the view of a call that fails.
-    outer += [()] if FETCH in repairs.optional else []
+    if FETCH in repairs.optional:
+        outer.append(())
     for changes, keeping, fetch in product(inner, outer, (forms.fetch_topic, forms.fetch_vnode)):
         yield Variant(changes + keeping, fetch)
 
@@ -175,7 +201,9 @@ def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
     """Return a variant of a read that stops `above` offsets past the sealed or acknowledged end."""
     other = partial(forms.read_to_own_horizon, above)
     changes = repair_wrappers(op, repairs.all_names)
-    return Variant(tuple(other if e is reference.read_to_the_horizon else e for e in changes))
+    return Variant(
+        tuple(other if wrapper is reference.read_to_the_horizon else wrapper for wrapper in changes)
+    )
 
 
 @cache
@@ -190,6 +218,7 @@ def repair_wrappers(op: str, names: Collection[str]) -> tuple[Function, ...]:
     found = (each.changes.get(ALIKE.get(op, op)) for each in REPAIRS.values() if each.name in names)
     changes = tuple(cast("Function", each) for each in found if each is not None)
     if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
+        # A replay applies commands to the view, so it needs the control plane's repairs too.
         return (partial(forms.replay_with_repairs, of_plane), *changes)
     if op in PRODUCES and PAST_CLOSED in names:
         return (*changes, forms.produce_on_real_view)

@@ -70,10 +70,10 @@ def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
     """
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed
     mode = chance.choice(MODES)
-    begun = new_backend(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
-    steps = random_steps(Walker(chance, begun), kind, length)
+    backend = new_backend(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
+    steps = random_steps(Walker(chance, backend), kind, length)
     profiles: tuple[Profile, ...] = () if kind == "mixed" else (kind,)
-    return Scenario(f"walk-{kind}-{seed}", begun, steps, (), f"{mode}, at random", profiles)
+    return Scenario(f"walk-{kind}-{seed}", backend, steps, (), f"{mode}, at random", profiles)
 
 
 def walks(
@@ -156,6 +156,7 @@ def add_sealed_segments(walker: Walker) -> None:
         append = outer_event("store_append", segment=segment_id, base_offset=start, records=records)
         walker.add_step(append)
         stored = walker.stored_end(segment_id, start) - start
+        # Some seals are below the stored end, so that a read has to stop before the copy does.
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
         seal = commands.SealSegment(segment_id, length, size, walker.now)

@@ -2,7 +2,18 @@
 
 The call is first run on the reference. The commands, appends and reads that it sends, and its
 reply, are one allowed behaviour. A frontend may also handle ranges in another order, apply the
-remedy of a finding, or use a choice that `spec.freedoms` leaves open.
+fix for a known bug, or use a choice that `spec.freedoms` leaves open.
+
+For example, a produce with records for two ranges has one behaviour for each order of its two
+appends. `turns` then compares the adapter's messages with these behaviours.
+
+- A *view* is a frontend's cached copy of the control plane's metadata. In the mode `raft`, a
+  frontend updates it by applying its own commands. A function `bring` replaces that update, and
+  `authority` is the control plane's true state.
+- A `Finding` is a counterexample for a known bug of Malachi, and its `remedy` is an experimental
+  fix. Any frontend may have such a fix, and the run notes whether the bug is open or closed.
+- A *repair* is a fix that the specification states. It is allowed only if the frontend was seen to
+  have it, or if the user requires it.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -44,7 +55,7 @@ ORDERS = 120
 
 
 Holes = frozenset[tuple[str, bool]]
-"""A set of pairs: the name of a finding, and whether its hole is closed."""
+"""A set of pairs: the name of a counterexample, and whether its bug is closed."""
 Choices = frozenset[tuple[object, bool]]
 """A set of pairs: a reading that is all or nothing, and whether the frontend follows it."""
 
@@ -66,7 +77,7 @@ class Behaviour(NamedTuple):
     reply: object
     front: Frontend
     holes: Holes = frozenset()
-    """The holes of the documented protocol that this behaviour shows to be open or closed."""
+    """The bugs of the documented protocol that this behaviour shows to be open or closed."""
     brought: tuple[AppliedCommand, ...] = ()
     choices: Choices = frozenset()
     """What a frontend that behaves so has chosen, in this call or an earlier one."""
@@ -83,16 +94,16 @@ class PredictionEffects(environment.Environment):
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
         if self.world.mode == "raft" and answer.view == "apply":
-            told = AppliedCommand(self.world.authority, view, command, reply, after)
-            self.brought = (*self.brought, told)
+            applied = AppliedCommand(self.world.authority, view, command, reply, after)
+            self.brought = (*self.brought, applied)
         return after, reply
 
     def behaviour(
-        self, operation: operations.Operation, front: Frontend, reply: object
+        self, operation: operations.Operation, frontend: Frontend, reply: object
     ) -> Behaviour:
         """Bundle the requests made so far with a call's reply and final state as a `Behaviour`."""
         reply = operation.settle(as_transmitted(reply))
-        return Behaviour(tuple(self.exchanges), reply, front, brought=self.brought)
+        return Behaviour(tuple(self.exchanges), reply, frontend, brought=self.brought)
 
 
 class CallInput(NamedTuple):
@@ -109,42 +120,43 @@ def run_on_reference(
     args: Arguments,
     faults: tuple[environment.Injected, ...],
     now: Millis,
-    front: Frontend,
+    frontend: Frontend,
     world: Backend,
 ) -> Behaviour:
     """Run a call on the reference, and return its effects, its reply and the new frontend."""
-    ahead = PredictionEffects(world, faults, now)
-    return ahead.behaviour(operation, *operation.run(front, args, ahead))
+    effects = PredictionEffects(world, faults, now)
+    return effects.behaviour(operation, *operation.run(frontend, args, effects))
 
 
 WAYS: Memoized[Behaviour] = Memoized(run_on_reference)
 """Runs a call on the reference with caching: once for each state and environment."""
 
 
-def predict(asked: CallInput, front: Frontend, world: Backend) -> Behaviour:
+def predict(call: CallInput, frontend: Frontend, world: Backend) -> Behaviour:
     """Return what the reference does in a call (requests, reply, new state), with caching."""
-    return WAYS(*asked, front, world)
+    return WAYS(*call, frontend, world)
 
 
 def behaviours_in_other_orders(
-    asked: CallInput, front: Frontend, world: Backend, repairs: Repairs = NONE
+    call: CallInput, frontend: Frontend, world: Backend, repairs: Repairs = NONE
 ) -> Iterator[Behaviour]:
     """Yield the behaviours of a produce or a heal in up to `ORDERS` other orders of its items."""
-    grouped = asked.operation.grouped
+    grouped = call.operation.grouped
     if grouped is None:
         return
-    groups = grouped.route(front, asked.args)
+    groups = grouped.route(frontend, call.args)
     if isinstance(groups, Refusal):
         return
     for tried, order in enumerate(permutations(range(len(groups)))):
         if tried >= ORDERS:
             return
         for run in (grouped.run, *(grouped.others if len(groups) > 1 else ())):
+            # The first order with the usual implementation is the reference's own behaviour.
             if tried > 0 or run is not grouped.run:
-                ordered = operation_in_order(asked.operation.name, order, run)
-                for variant in call_variants(ordered.name, repairs, front, asked.args, world):
+                ordered = operation_in_order(call.operation.name, order, run)
+                for variant in call_variants(ordered.name, repairs, frontend, call.args, world):
                     yield run_on_reference(
-                        *asked._replace(operation=with_variant(ordered, variant)), front, world
+                        *call._replace(operation=with_variant(ordered, variant)), frontend, world
                     )
 
 
@@ -154,10 +166,10 @@ def operation_in_order(
 ) -> operations.Operation:
     """Return the operation `op`, changed to handle its ranges or segments in the given order."""
 
-    def run_in_order(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run_in_order(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call with its groups of items in the given order."""
-        groups: Any = operations.GROUPED[op].route(front, args)
-        return run(front, [groups[at] for at in order if at < len(groups)], effects)
+        groups: Any = operations.GROUPED[op].route(frontend, args)
+        return run(frontend, [groups[at] for at in order if at < len(groups)], effects)
 
     return replace(OPERATIONS[op], run=run_in_order)
 
@@ -170,8 +182,9 @@ def with_variant(
 
     `bring` computes the view after each command, unless `variant` has its own function for that.
     """
-    made, bring = operations.wrap_operation(operation, variant.changes), variant.bring or bring
-    return made if bring is None else replace(made, run=with_view_update(made, bring))
+    wrapped = operations.wrap_operation(operation, variant.changes)
+    bring = variant.bring or bring
+    return wrapped if bring is None else replace(wrapped, run=with_view_update(wrapped, bring))
 
 
 Function = Callable[..., Any]
@@ -179,21 +192,21 @@ Function = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class RemediedCall:
-    """A version of a call that includes the remedy for one or more findings."""
+    """A version of a call that includes the fix for one or more counterexamples."""
 
     findings: tuple[str, ...]
-    """The names of the findings that this remedy removes; one remedy may remove several."""
+    """The names of the counterexamples that this fix removes; one fix may remove several."""
     operation: operations.Operation
     is_of_views: bool = False
-    """Whether the remedy matters only after a refused command, a split or a merge.
+    """Whether the fix matters only after a refused command, a split or a merge.
 
     A split or merge counts only if the frontend applies it to its own view.
     """
     bring: Function | None = None
-    """The function that computes the view after a command, if the remedy changes only that."""
+    """The function that computes the view after a command, if the fix changes only that."""
 
     def can_differ(self, documented: Behaviour) -> bool:
-        """Return whether the remedy might change the documented behaviour, and so must be tried."""
+        """Return whether the fix might change the documented behaviour, and so must be tried."""
         return self.bring is None or any(
             self.bring(None, each.authority, each.view, each.command, each.reply) != each.after
             for each in documented.brought
@@ -202,26 +215,27 @@ class RemediedCall:
 
 @cache
 def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
-    """Map each call to its versions that include a remedy.
+    """Map each call to its versions that include a fix.
 
-    Only remedies that need no change outside the frontend are used.
+    Only fixes that need no change outside the frontend are used.
     """
     found: dict[tuple[str, Function], RemediedCall] = {}
     for finding in FINDINGS:
         for rule, call in calls_of(finding):
+            # Several counterexamples may share a fix, which is then tried only once.
             key = call.operation.name, rule
             names = found[key].findings if key in found else ()
             found[key] = replace(call, findings=(*names, finding.name))
     calls: dict[str, list[RemediedCall]] = {}
     for each in found.values():
         calls.setdefault(each.operation.name, []).append(each)
-    return {op: tuple(several) for op, several in calls.items()}
+    return {op: tuple(versions) for op, versions in calls.items()}
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
-    """Yield each call that a finding's remedy changes, after the function that changes it.
+    """Yield a (wrapper, fixed call) pair for each call that a counterexample's fix changes.
 
-    A remedy that cannot be observed in a frontend alone, or is harmful there, yields nothing.
+    A fix that cannot be observed in a frontend alone, or is harmful there, yields nothing.
     """
     remedy = finding.remedy
     if remedy is None or remedy.is_harmful_alone or unobserved_clauses().keys() >= {*remedy.amends}:
@@ -229,17 +243,20 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
     if "command" in remedy.functions:  # it needs the control plane too, so no frontend closes it
         return
     rules = {name: rule for name, rule in remedy.functions.items() if callable(rule)}
-    own = {op: rules[name] for op in OPERATIONS if (name := operations.ALIKE.get(op, op)) in rules}
+    wrapper_by_call = {
+        op: rules[name] for op in OPERATIONS if (name := operations.ALIKE.get(op, op)) in rules
+    }
     is_of_views = False
-    if own and remedy.is_of_any_call:
-        ((op, rule), *_) = own.items()
+    if wrapper_by_call and remedy.is_of_any_call:
+        # The fix is written for one call, and applies to all that make the same kind of request.
+        ((op, rule), *_) = wrapper_by_call.items()
         kind = OPERATIONS[op].effects[0]
-        own = {op: rule for op, each in OPERATIONS.items() if kind in each.effects}
+        wrapper_by_call = {op: rule for op, each in OPERATIONS.items() if kind in each.effects}
         is_of_views = kind == "command"
-    for op, rule in own.items():
+    for op, rule in wrapper_by_call.items():
         yield rule, RemediedCall((), operations.operation_with(op, rule), is_of_views)
-    # A remedy that changes calls of its own only borrows `bring` from another finding.
-    if not own and (bring := rules.get("bring")) is not None:
+    # A fix that changes calls of its own only borrows `bring` from another fix.
+    if not wrapper_by_call and (bring := rules.get("bring")) is not None:
         for each in OPERATIONS.values():
             if "command" in each.effects:
                 run = with_view_update(each, bring)
@@ -249,7 +266,7 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
 def with_view_update(operation: operations.Operation, bring: Function) -> Run:
     """Return the call's function, with `bring` computing the view after commands in mode `raft`."""
 
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    def run(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call, with `bring` computing the view after commands in the mode `raft`."""
         assert isinstance(effects, PredictionEffects), (
             "experimental fixes are run ahead, and never over the wire"
@@ -264,7 +281,7 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
                 brought = bring(None, effects.world.authority, view, command, reply)
             return brought, reply
 
-        return operation.run(front, args, Forwarder(effects, command=command))
+        return operation.run(frontend, args, Forwarder(effects, command=command))
 
     return run
 
@@ -280,16 +297,16 @@ class PossibleState(NamedTuple):
 
     front: Frontend
     holes: Holes = frozenset()
-    """The findings tested on the way to this state, each with whether its hole is closed."""
+    """The counterexamples tested on the way here, each with whether its bug is closed."""
     choices: Choices = frozenset()
     """What the frontend has chosen on the way to this state."""
 
 
 def allowed_behaviours(
-    asked: CallInput,
-    branch: PossibleState,
+    call: CallInput,
+    state: PossibleState,
     world: Backend,
-    foresee: Foresee,
+    predict_call: Foresee,
     repairs: Repairs = NONE,
     reads: Reads = (),
 ) -> Iterator[Behaviour]:
@@ -298,71 +315,76 @@ def allowed_behaviours(
     The behaviour that follows all of the frontend's repairs comes first.
     """
     if not repairs:
-        yield from unrepaired_behaviours(asked, branch, world, foresee)
+        yield from unrepaired_behaviours(call, state, world, predict_call)
         return
     found: list[Behaviour] = []
-    for operation in allowed_operations(asked, branch.front, world, repairs, reads):
-        way = foresee(asked._replace(operation=operation), branch.front, world)
-        # Of two ways that differ only in what a repair remembers, the first remembers more.
-        bare = way._replace(front=replace(way.front, durable=NO_MARKS, closed=NO_MARKS))
+    for operation in allowed_operations(call, state.front, world, repairs, reads):
+        behaviour = predict_call(call._replace(operation=operation), state.front, world)
+        # Behaviours that differ only in a repair's hidden fields count as one. The first is kept,
+        # because it has the most repairs, and so the most in those fields.
+        bare = behaviour._replace(front=replace(behaviour.front, durable=NO_MARKS, closed=NO_MARKS))
         if all(behaviours_differ(bare, each) for each in found):
             found.append(bare)
-            yield way
+            yield behaviour
 
 
 NO_MARKS: Map[RangeId, Any] = Map()
 
 
 def allowed_operations(
-    asked: CallInput, front: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
+    call: CallInput, frontend: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[operations.Operation]:
     """Yield each allowed implementation of a call, for a frontend with these repairs.
 
-    The implementations that only have repairs come first. Then each is combined with each remedy,
+    The implementations that only have repairs come first. Then each is combined with each fix,
     and with each choice that the specification leaves open.
     """
-    op = asked.operation.name
-    several = tuple(call_variants(op, repairs, front, asked.args, world, reads))
-    yield from (with_variant(asked.operation, variant) for variant in several)
-    for each in alternative_calls(op, front):
-        for variant in several:
-            if each.bring is None:
-                yield with_variant(each.operation, variant)
+    op = call.operation.name
+    variants = tuple(call_variants(op, repairs, frontend, call.args, world, reads))
+    yield from (with_variant(call.operation, variant) for variant in variants)
+    for alternative in alternative_calls(op, frontend):
+        for variant in variants:
+            if alternative.bring is None:
+                yield with_variant(alternative.operation, variant)
             elif variant.bring is None:
-                yield with_variant(asked.operation, variant, each.bring)
+                yield with_variant(call.operation, variant, alternative.bring)
 
 
 def unrepaired_behaviours(
-    asked: CallInput, branch: PossibleState, world: Backend, foresee: Foresee
+    call: CallInput, state: PossibleState, world: Backend, predict_call: Foresee
 ) -> Iterator[Behaviour]:
     """Yield the allowed behaviours of a call for a frontend without repairs.
 
-    The documented behaviour comes first. The others come from remedies, and from choices that the
+    The documented behaviour comes first. The others come from fixes, and from choices that the
     specification leaves open.
     """
-    documented = foresee(asked, branch.front, world)
-    found: list[tuple[RemediedCall, Behaviour]] = []
-    of_views = any(may_mislead_view(each) for each in documented.exchanges)
-    for each in alternative_calls(asked.operation.name, branch.front):
-        if (of_views or not each.is_of_views) and each.can_differ(documented):
-            other = foresee(asked._replace(operation=each.operation), branch.front, world)
+    documented = predict_call(call, state.front, world)
+    differing: list[tuple[RemediedCall, Behaviour]] = []
+    may_have_wrong_view = any(may_mislead_view(alternative) for alternative in documented.exchanges)
+    for alternative in alternative_calls(call.operation.name, state.front):
+        if (may_have_wrong_view or not alternative.is_of_views) and alternative.can_differ(
+            documented
+        ):
+            other = predict_call(call._replace(operation=alternative.operation), state.front, world)
             if behaviours_differ(documented, other):
-                found.append((each, other))
-    if not found and not branch.holes:
+                differing.append((alternative, other))
+    if not differing and not state.holes:
         yield documented
         return
-    names = {name for each, _ in found for name in each.findings}
-    yield documented._replace(holes=branch.holes | {(name, False) for name in names})
-    for each, other in found:
-        yield other._replace(holes=branch.holes | {(name, True) for name in each.findings})
+    # Where a fix makes a difference, this call shows whether the frontend has it. The documented
+    # behaviour marks the bug as open (False), and the fixed one as closed (True).
+    names = {name for alternative, _ in differing for name in alternative.findings}
+    yield documented._replace(holes=state.holes | {(name, False) for name in names})
+    for alternative, other in differing:
+        yield other._replace(holes=state.holes | {(name, True) for name in alternative.findings})
 
 
-def alternative_calls(op: str, front: Frontend) -> tuple[RemediedCall, ...]:
+def alternative_calls(op: str, frontend: Frontend) -> tuple[RemediedCall, ...]:
     """Return the other allowed implementations of a call, beside the documented one.
 
-    They apply a remedy, or make a choice that the specification leaves open.
+    They apply a fix, or make a choice that the specification leaves open.
     """
-    alternatives = (with_free_choices(op, each) for each in alternative_sets(op, front))
+    alternatives = (with_free_choices(op, each) for each in alternative_sets(op, frontend))
     return *remedied_calls().get(op, ()), *alternatives
 
 
@@ -394,14 +416,14 @@ def behaviours_differ(one: Behaviour, other: Behaviour) -> bool:
     )
 
 
-def seed_without_end(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
+def seed_without_end(frontend: Frontend, args: Arguments, _effects: Effects) -> Answered:
     """Run `seed_unrecovered_range` as if the frontend did not know the range's end.
 
     The frontend keeps its next offset, which only `produce_plan` had raised.
     """
     range_id = args["range"]
-    held = front.offsets[range_id]
-    forgetting = replace(front, offsets=front.offsets.delete(range_id))
+    held = frontend.offsets[range_id]
+    forgetting = replace(frontend, offsets=frontend.offsets.delete(range_id))
     seeded = refreshing.seed_unrecovered_range(forgetting, range_id, args["min_seq"])
     return replace(seeded, offsets=seeded.offsets.set(range_id, held)), Ok()
 
@@ -416,10 +438,12 @@ def planned_ranges(
     if call == "open":
         return frozenset()
     if call == "produce_plan":
-        return planned | {each for each in after.offsets if each not in before.offsets}
-    told = {args["range"]} if call in ANSWERED else set()
+        return planned | {range_id for range_id in after.offsets if range_id not in before.offsets}
+    confirmed = {args["range"]} if call in ANSWERED else set()
     return frozenset(
-        each for each in planned - told if after.offsets.get(each) == before.offsets.get(each)
+        range_id
+        for range_id in planned - confirmed
+        if after.offsets.get(range_id) == before.offsets.get(range_id)
     )
 
 
@@ -444,17 +468,17 @@ class ReplayingStores(PredictionEffects):
 
     def __init__(
         self,
-        asked: CallInput,
+        call: CallInput,
         world: Backend,
-        heard: list[StoreRead],
+        store_reads: list[StoreRead],
         knows: Frontend | None = None,
         *,
         cuts_sealed: bool = False,
         spares_heard: bool = False,
     ) -> None:
-        super().__init__(world, (), asked.now)
-        self._heard = heard
-        self._knows = knows
+        super().__init__(world, (), call.now)
+        self._store_reads = store_reads
+        self._limiting_frontend = knows
         """If set, reads of an active segment stop at the end that this frontend knows."""
         self._cuts_sealed = cuts_sealed
         """Whether reads of a sealed segment stop there too."""
@@ -466,29 +490,31 @@ class ReplayingStores(PredictionEffects):
     ) -> ReadReply:
         """Read from the store, or repeat the fault if the frontend got only faults there."""
         place = segment_id, offset
-        about = [each for each in self._heard if (each.effect.segment, each.effect.offset) == place]
-        if about and not any(each.is_true for each in about):
-            return about[-1].answer
+        same_reads = [
+            each for each in self._store_reads if (each.effect.segment, each.effect.offset) == place
+        ]
+        if same_reads and not any(each.is_true for each in same_reads):
+            return same_reads[-1].answer
         effect = ReadEffect(broker, segment_id, offset, max_records)
         answer = environment.perform_request(
             self.world, effect, None, self.world.authority, None
         ).answer
         assert isinstance(answer, ReadReply)
-        if self._knows is None:
+        if self._limiting_frontend is None:
             return answer
         spared = {
             record.offset
-            for each in (self._heard if self._spares_heard else ())
+            for each in (self._store_reads if self._spares_heard else ())
             if each.effect.segment == segment_id and isinstance(each.answer, Records)
             for record in each.answer.records
         }
         return cut_at_known_end(
-            self._knows, segment_id, answer, spared, cuts_sealed=self._cuts_sealed
+            self._limiting_frontend, segment_id, answer, spared, cuts_sealed=self._cuts_sealed
         )
 
 
 def cut_at_known_end(
-    front: Frontend,
+    frontend: Frontend,
     segment_id: SegmentId,
     answer: ReadReply,
     spared: Collection[Offset | None] = (),
@@ -500,10 +526,10 @@ def cut_at_known_end(
     The records at the offsets `spared` stay.
     """
     range_id = segment_id.range_id
-    segment = metadata_of(front.view, range_id.topic).segments[segment_id]
+    segment = metadata_of(frontend.view, range_id.topic).segments[segment_id]
     if not isinstance(answer, Records) or not (cuts_sealed or segment.state is State.ACTIVE):
         return answer
-    end = max(front.offsets.get(range_id, 0), front.durable.get(range_id, 0))
+    end = max(frontend.offsets.get(range_id, 0), frontend.durable.get(range_id, 0))
     kept = tuple(
         each for each in answer.records if (each.offset or 0) < end or each.offset in spared
     )
@@ -511,10 +537,10 @@ def cut_at_known_end(
 
 
 def allowed_read_results(
-    asked: CallInput,
-    fronts: list[Frontend],
+    call: CallInput,
+    frontends: list[Frontend],
     world: Backend,
-    heard: list[StoreRead],
+    store_reads: list[StoreRead],
     repairs: Repairs,
 ) -> list[Behaviour]:
     """Return the allowed behaviours of a read call, given what the stores answered to it.
@@ -522,34 +548,40 @@ def allowed_read_results(
     The call may return the correct page, or the error of a store.
     """
     found: list[Behaviour] = []
-    for front in fronts:
-        effects = [e.effect for e in heard]
-        for operation in allowed_operations(asked, front, world, repairs, effects):
+    for frontend in frontends:
+        effects = [read.effect for read in store_reads]
+        for operation in allowed_operations(call, frontend, world, repairs, effects):
             # A demanded repair may have to read a sealed segment past the counter.
             cuts = not repairs.demanded
+            # A frontend may serve all that the stores have, or stop at the end that it knows: in
+            # the active segment only, or in sealed segments too.
             stores = (
-                ReplayingStores(asked, world, heard),
-                ReplayingStores(asked, world, heard, front),
-                ReplayingStores(asked, world, heard, front, cuts_sealed=cuts),
+                ReplayingStores(call, world, store_reads),
+                ReplayingStores(call, world, store_reads, frontend),
+                ReplayingStores(call, world, store_reads, frontend, cuts_sealed=cuts),
                 # One page may pass the counter of one range, and stop at that of another.
-                ReplayingStores(asked, world, heard, front, cuts_sealed=cuts, spares_heard=True),
+                ReplayingStores(
+                    call, world, store_reads, frontend, cuts_sealed=cuts, spares_heard=True
+                ),
             )
             found += (
-                each.behaviour(operation, *operation.run(front, asked.args, each))
+                each.behaviour(operation, *operation.run(frontend, call.args, each))
                 for each in stores
             )
         found.extend(
-            Behaviour((), each.answer, front) for each in heard if isinstance(each.answer, Refusal)
+            Behaviour((), each.answer, frontend)
+            for each in store_reads
+            if isinstance(each.answer, Refusal)
         )
     return found
 
 
-def is_read_allowed(front: Frontend, op: str, range_id: RangeId, effect: ReadEffect) -> bool:
+def is_read_allowed(frontend: Frontend, op: str, range_id: RangeId, effect: ReadEffect) -> bool:
     """Return whether a call that reads a range may send this read request to a store.
 
     The read must go to a replica of a segment of the range or of one of its ancestors.
     """
-    metadata = metadata_of(front.view, range_id.topic)
+    metadata = metadata_of(frontend.view, range_id.topic)
     block, segment = metadata.ranges.get(range_id), metadata.segments.get(effect.segment)
     return (
         op in READS.calls

@@ -4,6 +4,12 @@ It has the calls of the profiles (groups of calls) core, plan, roll and reshape.
 nothing from this project: copy it, and replace the small broker with yours. It hashes keys and
 ranks brokers differently from Malachi, so it declares both as oracles: the harness asks it for
 these results instead of computing them.
+
+The first half encodes and exchanges messages, and the second half is the frontend. A range id is
+(topic, number), and a segment id is (range id, number). A *view* is a frontend's cached copy of the
+control plane's metadata. A *head* is the active segment of a range. To *roll* it, the frontend
+*fences* the primary, which then takes no more records, and *seals* the segment at the primary's
+end.
 """
 
 import base64
@@ -222,9 +228,9 @@ def answer_call(
         return {"type": "crash", "id": number, "kind": "argument", "message": str(raised)}
     if broker is not None:
         brokers[name] = broker
-    said = {"type": "reply", "id": number, "value": reply}
+    answer = {"type": "reply", "id": number, "value": reply}
     is_shown = "show" in message and name in brokers  # a refused `open` leaves none
-    return {**said, "state": shown(brokers[name])} if is_shown else said
+    return {**answer, "state": shown(brokers[name])} if is_shown else answer
 
 
 # ---- broker ---------------------------------------------------------------------------------
@@ -346,6 +352,7 @@ def merge_ranges(view: Message, args: Message, _now: int) -> Message:
         return view
     first, second = (view["ranges"][one] for one in ids)
     size = first["key_end"] - first["key_start"]
+    # Buddies are the two halves of one aligned block of keys, such as [4, 6) and [6, 8).
     is_buddy = (
         ids[0][0] == ids[1][0]
         and size == second["key_end"] - second["key_start"]
@@ -390,7 +397,9 @@ MACHINE: Mapping[str, Callable[[Message, Message, int], Message]] = {
 def apply_command(view: Message, command: Tag, now: int) -> Message:
     """Return the view after a command; unchanged if it is refused or its topic is migrating."""
     args = command.value
+    # The range that the command is about; None for `create_topic`.
     owner = args.get("segment_id", (args.get("range_id", args.get("first")),))[0]
+    # The command needs an existing segment (to seal or delete it), or else an existing range.
     known = view["segments"] if "segment_id" in args and "range_id" not in args else view["ranges"]
     subject = args.get("segment_id") if known is view["segments"] else owner
     if owner is not None and owner[0] in view["migrating"] and subject in known:
@@ -412,9 +421,9 @@ def send_command(broker: Broker, tag: str, args: Message, effects: Effects) -> t
     return broker._replace(view=view), answer["reply"]
 
 
-def only_vnode(told: Tag) -> Message:
+def only_vnode(view: Tag) -> Message:
     """Return the metadata of the only vnode in a view, or empty metadata if it has no vnode."""
-    found: Message = next(iter(told.value["vnodes"].values()), NOTHING)
+    found: Message = next(iter(view.value["vnodes"].values()), NOTHING)
     return found
 
 
@@ -434,12 +443,18 @@ def place_replicas(broker: Broker, segment_id: Any, effects: Effects) -> Any:  #
     policy = None if name is None else effects.ask("policy", {"name": name})
     if policy is not None:
         spread = policy["spread_by"]
+    # Take the best broker of each failure domain, then the second best of each, and so on. An entry
+    # of `order` is (round, rank of the domain, domain, broker).
     turn: dict[Any, int] = {}
     order = []
-    for place, one in enumerate(rank_brokers(broker, segment_id)):
-        domain = (options["broker_attributes"].get(one) or {}).get(spread) if spread else one
+    for rank, candidate in enumerate(rank_brokers(broker, segment_id)):
+        domain = (
+            (options["broker_attributes"].get(candidate) or {}).get(spread) if spread else candidate
+        )
         turn[domain] = turn.get(domain, -1) + 1
-        order.append((turn[domain], list(turn).index(domain) if spread else place, domain, one))
+        order.append(
+            (turn[domain], list(turn).index(domain) if spread else rank, domain, candidate)
+        )
     chosen = sorted(order, key=lambda entry: entry[:2])[: options["replication_factor"]]
     covered, required = len({entry[2] for entry in chosen}), options["min_domains"]
     if required is not None and covered < required and options["placement_policy"] != "soft":
@@ -490,13 +505,14 @@ def ensure_head(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa
     start = broker.offsets.get(range_id, 0)
     args = {"range_id": range_id, "segment_id": segment_id}
     args |= {"replica_set": replicas, "start_offset": start}
-    told, reply = send_command(broker, "register_segment", args, effects)
+    updated, reply = send_command(broker, "register_segment", args, effects)
     if reply == OK:
         head = {"id": segment_id, "start_offset": start, "bytes": 0, "replica_set": replicas}
-        return with_head(told, range_id, head)
+        return with_head(updated, range_id, head)
     if reply.tag == "error":
+        # Another frontend may have opened a segment first, which the new view then lists.
         is_stale = reply.value.tag in {"segment_exists", "segment_overlap", "active_segment_exists"}
-        return (adopt_head(told, range_id) if is_stale else None) or reply
+        return (adopt_head(updated, range_id) if is_stale else None) or reply
     return error("unexpected_register_reply", reply.value or reply.tag)
 
 
@@ -629,6 +645,7 @@ def learn_of_seal(broker: Broker, range_id: Any, segment_id: Any, end: int) -> B
     is_owed = roll is not None and roll["segment_id"] == segment_id
     if not (is_head or is_owed):
         return broker
+    # The news is late. The next offset belongs to a later segment, and must not go back.
     if head is not None and head["id"] > segment_id:
         return broker._replace(
             rolling=drop_entry(broker.rolling, range_id, "segment_id", segment_id)
@@ -672,7 +689,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
     start = roll["start_offset"] if listed is None else listed["start_offset"]
     command = {"segment_id": segment_id, "length": args["end_offset"] - start}
     command |= {"byte_size": args["byte_size"], "sealed_at": args["sealed_at"]}
-    told, reply = send_command(broker, "seal_segment", command, effects)
+    updated, reply = send_command(broker, "seal_segment", command, effects)
     length = command["length"]
     if reply.tag == "error" and reply.value.tag == "already_sealed":
         length = reply.value.value
@@ -680,7 +697,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
         return broker, reply
     elif reply != OK:
         return broker, error("unexpected_seal_reply", reply.value or reply.tag)
-    done = continue_after_seal(told, range_id, segment_id, start + length)
+    done = continue_after_seal(updated, range_id, segment_id, start + length)
     fencing = drop_entry(done.fencing, range_id, "segment_id", segment_id)
     return done._replace(fencing=fencing), OK
 
@@ -783,6 +800,7 @@ def segment_to_read(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa:
         start, length = segment["start_offset"], segment["length"] or 0
         at = max(offset, start)
         if segment["state"] == "active" or at < start + length:
+            # Prefer the last segment that contains the offset, or else the first one after it.
             rank = (0, -start) if start <= offset else (1, start)
             if best is None or rank < best[0]:
                 best = rank, segment_id, segment, at
@@ -821,6 +839,7 @@ def command_call(tag: str, *names: str) -> Call:
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
         """Send the command, built from the arguments of the call."""
+        # The command's field `range_id` is the call's argument `range`, and likewise for segments.
         given = {name.removesuffix("_id") if name not in args else name: name for name in names}
         return send_command(broker, tag, {name: args[key] for key, name in given.items()}, effects)
 

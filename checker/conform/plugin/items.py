@@ -1,6 +1,11 @@
 """Runs scenarios as pytest items, with the same checks and messages as `conform run`.
 
 PYTEST_DONT_REWRITE: this module has no test assertions.
+
+For example, `pytest --conform-adapter "python3 adapter.py"` gets one test for each scenario, and a
+known failure becomes an xfail. An *adapter* is the program that connects the frontend under test to
+this harness. Results travel as properties of test reports, so that the summary also works with
+worker processes.
 """
 
 import os
@@ -37,8 +42,8 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
     available = settings.available_scenarios()
     found = settings.select(available)
     if not found:
-        said = ", ".join([*settings.profiles, *settings.only])
-        raise CommandError(f"no scenario is selected by {said}")
+        text = ", ".join([*settings.profiles, *settings.only])
+        raise CommandError(f"no scenario is selected by {text}")
     for option in settings.unmatched_options(available, found):
         # These are the scenarios of `exhaustive`, which only `conform run` generates.
         if not option.startswith("--only local-"):
@@ -82,11 +87,11 @@ def absolute_path(path: Path) -> Path:
 
 def adapter_command(config: pytest.Config) -> tuple[str, ...]:
     """Return the adapter's command from the command-line option, or else the ini file."""
-    said = config.getoption("conform_adapter") or config.getini("conform_adapter")
+    text = config.getoption("conform_adapter") or config.getini("conform_adapter")
     try:
-        return tuple(shlex.split(said or ""))
+        return tuple(shlex.split(text or ""))
     except ValueError as error:
-        raise CommandError(f"the adapter's command {said!r} cannot be read: {error}") from None
+        raise CommandError(f"the adapter's command {text!r} cannot be read: {error}") from None
 
 
 def read_settings(path: Path | None, adapter: tuple[str, ...]) -> ConformSettings:
@@ -122,9 +127,9 @@ class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of
     """Raised when the adapter cannot be started; the message has the reason and its last output."""
 
 
-def with_stderr_tail(said: str, complaints: bytes) -> str:
+def with_stderr_tail(text: str, complaints: bytes) -> str:
     """Return a message followed by the end of the adapter's standard error."""
-    lines = [said, *(f"  {printable(line)}" for line in last_lines(complaints))]
+    lines = [text, *(f"  {printable(line)}" for line in last_lines(complaints))]
     return without_commands("\n".join(lines))
 
 
@@ -135,20 +140,22 @@ class ScenarioPlayer:
         self.settings = settings
         self._known: known_failures.KnownFailures = read_known_failures(settings)
         self._bench = settings.adapter.new_bench(settings.limits)
-        self._trouble: ScenarioFailure | Unstarted | None = None
+        self._start_error: ScenarioFailure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
         """Return the adapter's `Welcome`; start the adapter once, and re-raise if that failed."""
-        if self._trouble is None:
+        if self._start_error is None:
             try:
                 return self._bench.welcome()
             except StartError as error:
-                self._trouble = Unstarted(with_stderr_tail(str(error), error.complaints))
+                self._start_error = Unstarted(with_stderr_tail(str(error), error.complaints))
             except ChannelError as error:
-                said = f"{error.outcome}: the adapter {error}"
-                self._trouble = ScenarioFailure(with_stderr_tail(said, self._bench.stderr_tail()))
+                text = f"{error.outcome}: the adapter {error}"
+                self._start_error = ScenarioFailure(
+                    with_stderr_tail(text, self._bench.stderr_tail())
+                )
             self._bench.close()
-        raise self._trouble
+        raise self._start_error
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
         """Play or skip a scenario. Return its result, and a label with the adapter and level."""
@@ -157,8 +164,8 @@ class ScenarioPlayer:
             pytest.skip("topics are routed by another hash there")
         level = self.settings.level or welcome.level
         result = run_scenario(self._bench, scenario, level)
-        weighed = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
-        return weighed, f"{welcome.implementation}, tested at {level}"
+        checked = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
+        return checked, f"{welcome.implementation}, tested at {level}"
 
     def finish(self) -> None:
         """Let the adapter end, if it runs. Any ending but exit code 0 is an error in pytest."""
@@ -187,28 +194,28 @@ class ScenarioItem(pytest.Item):
         """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""
         # Unlike a cleanup, a finalizer gets a report, also from a worker process.
         self.session.addfinalizer(self.judge.finish)
-        said = ""
+        text = ""
         try:
             self.judge.welcome()
         except Unstarted as error:
-            said = str(error)
+            text = str(error)
         except ScenarioFailure:
             pass  # the item fails with it
-        if said:
-            pytest.fail(said, pytrace=False)
+        if text:
+            pytest.fail(text, pytrace=False)
 
     def runtest(self) -> None:
         """Play the scenario; fail if its result is unexpected, and xfail on a known failure."""
-        weighed, judged = self.judge.play_scenario(self.scenario)
+        checked, judged = self.judge.play_scenario(self.scenario)
         self.user_properties += [
-            (LEVEL, weighed.result.level or ""),
+            (LEVEL, checked.result.level or ""),
             (PROFILES, "+".join(self.scenario.reported_profiles)),
             (JUDGED, judged),
         ]
-        if not weighed.is_expected:
-            raise ScenarioFailure("\n".join(failure_with_rerun(weighed, self.judge.settings.rerun)))
-        if weighed.known is not None:
-            pytest.xfail(f"known: {weighed.known.reason} ({weighed.known.issue})")
+        if not checked.is_expected:
+            raise ScenarioFailure("\n".join(failure_with_rerun(checked, self.judge.settings.rerun)))
+        if checked.known is not None:
+            pytest.xfail(f"known: {checked.known.reason} ({checked.known.issue})")
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:  # noqa: ANN401 # pytest's own
         """Return the description of a mismatch, without a traceback of the plugin's code."""
@@ -293,8 +300,8 @@ class Evidence:
         """Print how many scenarios passed."""
         if self._is_judging:
             selected = counted(len(self._selected), "selected scenario")
-            said = f"conform: {len(self._passed):,} of {selected} passed"
-            terminalreporter.write_line(said if self._passed else f"{said}, so nothing is shown")
+            text = f"conform: {len(self._passed):,} of {selected} passed"
+            terminalreporter.write_line(text if self._passed else f"{text}, so nothing is shown")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -323,8 +330,8 @@ def check_runnable(settings: ConformSettings) -> None:
     selected_scenarios(settings)
     read_known_failures(settings)
     if not settings.adapter.is_installed:
-        said = f"{settings.adapter.argv[0]!r} cannot be started: there is no such program"
-        raise CommandError(said)
+        text = f"{settings.adapter.argv[0]!r} cannot be started: there is no such program"
+        raise CommandError(text)
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> ConformFile | None:

@@ -1,4 +1,9 @@
-"""Lists what the test of a frontend was asked to check, so that all reports share one verdict."""
+"""Lists what the test of a frontend was asked to check, so that all reports share one verdict.
+
+Each part of the test becomes an item that is `Passed`, `Failed` or `Untested`. For example, a
+scenario that needs a call which the adapter lacks is `Untested`, and prevents a pass. An item with
+`is_optional` is only mentioned. `Summary.weighed` has the results of all played scenarios.
+"""
 
 from collections.abc import Iterator
 
@@ -42,6 +47,7 @@ def conclusion_of(summary: Summary) -> Conclusion:
 
 
 def _scenarios(summary: Summary) -> Iterator[Item]:
+    """Yield an item for each cause of failure, for the passes, and for the undecided scenarios."""
     for cause in summary.causes:
         # The title of a known failure that now passes begins with its scenario.
         yield Failed(cause.first.id, cause.title.removeprefix(f"{cause.first.id} "))
@@ -57,6 +63,7 @@ def _scenarios(summary: Summary) -> Iterator[Item]:
 
 
 def _unplayed(summary: Summary) -> Iterator[Untested]:
+    """Yield an item if the adapter did not start, the run was interrupted, or it played nothing."""
     if summary.unstarted:
         yield Untested(counted(summary.unplayed, "scenario"), summary.unstarted, Exit.USAGE)
     elif not summary.is_whole:
@@ -69,7 +76,7 @@ def _unplayed(summary: Summary) -> Iterator[Untested]:
 
 
 def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
-    """Yield what the adapter's welcome has excluded, as the wire protocol lets it."""
+    """Yield what was not tested because the adapter has declared that it cannot support it."""
     if summary.left_out:
         name = f"{counted(len(summary.left_out), 'scenario')} of routing"
         yield Untested(name, "the adapter does not use Malachi's hash", is_optional=True)
@@ -79,6 +86,7 @@ def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
 
 
 def _parts_of_scopes(summary: Summary) -> Iterator[Untested]:
+    """Yield what was left out of the scopes that `--exhaustive` names."""
     played = {each.result.scenario.id for each in summary.weighed}
     selected = played.union(summary.left_out)
     for scope in summary.exhausted:
@@ -92,6 +100,7 @@ def _parts_of_scopes(summary: Summary) -> Iterator[Untested]:
 
 
 def _untried_repairs(summary: Summary) -> Iterator[Untested]:
+    """Yield the required repairs that are outside a frontend, or whose scenarios did not run."""
     if outside := [repair for repair in summary.repairs if repair not in OF_FRONTENDS]:
         name = f"{counted(len(outside), 'repair')} outside the frontend"
         yield Untested(name, "an adapter shows only a frontend", is_optional=True)
@@ -105,6 +114,7 @@ def _untried_repairs(summary: Summary) -> Iterator[Untested]:
 
 
 def _next_step(summary: Summary) -> str:
+    """Return the advice that follows the verdict, or an empty string."""
     if summary.causes:
         return "Repeat a failure with the command after `See it again:`."
     if any(each.result.missing for each in summary.untested):

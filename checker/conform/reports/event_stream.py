@@ -72,17 +72,17 @@ class Writer:
                 self._file = path.open("w", encoding="utf-8")
         self._write({**header, "implementation": implementation, "level": level})
 
-    def add(self, place: int, weighed: CheckedResult) -> None:
-        """Write the result with index `place`, or hold it until all earlier ones are written."""
-        self._held[place] = weighed
+    def add(self, index: int, checked: CheckedResult) -> None:
+        """Write the result with index `index`, or hold it until all earlier ones are written."""
+        self._held[index] = checked
         while (following := self._held.pop(self._next, None)) is not None:
             self._write(result_event(following))
             self._next += 1
 
     def finish(self, summary: Summary) -> None:
         """Write the remaining events and close the file. Raises OSError if a write failed."""
-        for place in sorted(self._held):
-            self._write(result_event(self._held[place]))
+        for index in sorted(self._held):
+            self._write(result_event(self._held[index]))
         for scope in summary.exhausted:
             for each in scope.left_out:
                 self._write(left_out_event(scope.scope, each))
@@ -130,24 +130,24 @@ def footer_event(summary: Summary) -> dict[str, object]:
     }
 
 
-def result_event(weighed: CheckedResult) -> dict[str, object]:
+def result_event(checked: CheckedResult) -> dict[str, object]:
     """Return the JSON object that reports one scenario's result in the event stream."""
-    found = weighed.result
-    finding = found.finding
+    result = checked.result
+    finding = result.finding
     return {
         "event": "result",
-        "id": found.scenario.id,
-        "outcome": found.outcome,
-        "level": found.level,
-        "calls": found.calls,
-        "profiles": list(found.scenario.reported_profiles),
-        "expected": weighed.is_expected,
-        "known": weighed.known is not None,
-        "note": found.note,
+        "id": result.scenario.id,
+        "outcome": result.outcome,
+        "level": result.level,
+        "calls": result.calls,
+        "profiles": list(result.scenario.reported_profiles),
+        "expected": checked.is_expected,
+        "known": checked.known is not None,
+        "note": result.note,
         "signature": "" if finding is None else finding.signature,
         "clause": "" if finding is None else finding.clause,
         "text": "" if finding is None else finding.text,
-        "steps": len(found.steps),
+        "steps": len(result.steps),
     }
 
 

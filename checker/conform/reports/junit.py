@@ -46,21 +46,21 @@ def write_junit(summary: Summary, path: Path) -> None:
     write_file(path, xml)
 
 
-def _test_case(weighed: CheckedResult, rerun: Rerun) -> TestCase:
+def _test_case(checked: CheckedResult, rerun: Rerun) -> TestCase:
     """Return the JUnit test case for the result of one scenario."""
-    result = weighed.result
+    result = checked.result
     case = junit_case(
         result.scenario.id, "+".join(result.scenario.reported_profiles), seconds=result.seconds
     )
-    if weighed.is_expected and weighed.known is not None:
+    if checked.is_expected and checked.known is not None:
         case.result = [
-            Skipped(escape_text(f"known: {weighed.known.reason} ({weighed.known.issue})"))
+            Skipped(escape_text(f"known: {checked.known.reason} ({checked.known.issue})"))
         ]
     elif result.outcome in UNDETERMINED:
         case.result = [Skipped(escape_text(result.note))]
-    elif result.outcome.startswith("error/") or not weighed.is_expected:
-        titles = (result_title(weighed, each) for each in weighed.unknown or (None,))
+    elif result.outcome.startswith("error/") or not checked.is_expected:
+        titles = (result_title(checked, each) for each in checked.unknown or (None,))
         message = escape_text("; ".join(titles))
-        said = "\n".join(escape_text(line) for line in failure_with_rerun(weighed, rerun))
-        case.result = [junit_failure(message, result.outcome, said)]
+        text = "\n".join(escape_text(line) for line in failure_with_rerun(checked, rerun))
+        case.result = [junit_failure(message, result.outcome, text)]
     return case

@@ -70,11 +70,12 @@ def message_arrows(lines: Sequence[Line]) -> Iterator[MessageArrow]:
 
     The messages that reset the adapter are left out.
     """
-    said = [line for line in lines if line[1].get("type") not in {"reset", "ready"}]
-    while said and said[-1][0] == ">":
-        said.pop()
-    for at, (who, message) in enumerate(said[-LAST:], 1):
+    shown = [line for line in lines if line[1].get("type") not in {"reset", "ready"}]
+    # The wrong message is the adapter's last, so drop what the harness (`>`) sent after it.
+    while shown and shown[-1][0] == ">":
+        shown.pop()
+    for number, (sender, message) in enumerate(shown[-LAST:], 1):
         text = format_truncated({name: each for name, each in message.items() if name != "type"})
         shortened = text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
-        is_last = at == min(LAST, len(said))
-        yield MessageArrow(who == ">", str(message.get("type")), shortened, is_last)
+        is_last = number == min(LAST, len(shown))
+        yield MessageArrow(sender == ">", str(message.get("type")), shortened, is_last)

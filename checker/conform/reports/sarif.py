@@ -85,9 +85,12 @@ def sarif_report(summary: Summary) -> str:
 def sarif_invocation(summary: Summary) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and any interruption or omitted results."""
     left_out = len(summary.causes) - MOST
-    said = [{"level": "error", "message": {"text": escape_text(summary.stop_message)}}]
-    cut = [{"level": "warning", "message": {"text": f"{left_out:,} more results are left out"}}]
-    notified = [*(said if summary.interruption else []), *(cut if left_out > 0 else [])]
+    notified = []
+    if summary.interruption:
+        notified.append({"level": "error", "message": {"text": escape_text(summary.stop_message)}})
+    if left_out > 0:
+        text = f"{left_out:,} more results are left out"
+        notified.append({"level": "warning", "message": {"text": text}})
     if summary.bad_endings:
         text = escape_text("\n".join(ending_lines(summary.bad_endings)))
         notified.append({"level": "error", "message": {"text": text}})
@@ -143,13 +146,13 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
 
 def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
     """Return one SARIF result that lists everything that the run could not test."""
-    said = "; ".join(untested_lines(summary))
+    text = "; ".join(untested_lines(summary))
     places = [each for each in map(physical_location, summary.files) if each is not None]
     return {
         "ruleId": NOT_TESTED,
         "ruleIndex": rules.index(NOT_TESTED),
         "level": "warning",
-        "message": {"text": escape_text(said)},
+        "message": {"text": escape_text(text)},
         **({"locations": [{"physicalLocation": places[0]}]} if places else {}),
         "partialFingerprints": fingerprints(NOT_TESTED),
     }

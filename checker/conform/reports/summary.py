@@ -1,4 +1,12 @@
-"""Summarises a run: its failures by cause, its counts, and the level it reached."""
+"""Summarises a run: its failures by cause, its counts, and the level it reached.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state.
+
+A *profile* is a group of calls, and reaches the lowest level that any of its scenarios does. For
+example, if one scenario of `roll` leaves a wrong state and all of `core` pass, the run's *claim* is
+`L3 core; L2 roll`.
+"""
 
 import os
 import re
@@ -52,19 +60,23 @@ def claim_of_run(
     holds the ids of the scenarios that were played.
     """
     levels = list(shown)
-    said = format_claim(levels)
+    text = format_claim(levels)
     if not is_whole:
-        return f"partial ({said} of what was played)"
-    names = {profile for profile, height in profile_levels(levels).items() if height >= 0}
-    whole = {
+        return f"partial ({text} of what was played)"
+    claimed_profiles = {
+        profile for profile, level_index in profile_levels(levels).items() if level_index >= 0
+    }
+    required = {
         name
         for name in shipped_names()
-        if names.issuperset(profiles_in_name(name) or shipped_scenario(name).reported_profiles)
+        if claimed_profiles.issuperset(
+            profiles_in_name(name) or shipped_scenario(name).reported_profiles
+        )
     }
-    played = whole.intersection(seen)
-    if played == whole:
-        return said
-    return f"{said} (of a selection: {len(played)} of the {len(whole)} scenarios that ship)"
+    played = required.intersection(seen)
+    if played == required:
+        return text
+    return f"{text} (of a selection: {len(played)} of the {len(required)} scenarios that ship)"
 
 
 def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
@@ -73,12 +85,12 @@ def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
     `shown` holds the level that each scenario passed, with the scenario's profiles.
     """
     reached = profile_levels(shown)
-    said = []
-    for height in range(len(LEVELS) - 1, -1, -1):
-        names = [one for one in PROFILES if reached.get(one) == height]
+    phrases = []
+    for level_index in range(len(LEVELS) - 1, -1, -1):
+        names = [one for one in PROFILES if reached.get(one) == level_index]
         if names:
-            said.append(f"{LEVELS[height]} {'+'.join(names)}")
-    return "; ".join(said) or "nothing"
+            phrases.append(f"{LEVELS[level_index]} {'+'.join(names)}")
+    return "; ".join(phrases) or "nothing"
 
 
 PARTIAL = re.compile(r"partial \((.*) of what was played\)")
@@ -108,9 +120,9 @@ def profile_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[st
     """
     reached: dict[str, int] = {}
     for level, profiles in shown:
-        height = next((at for at, one in enumerate(LEVELS) if one == level), -1)
+        level_index = next((at for at, one in enumerate(LEVELS) if one == level), -1)
         for profile in profiles:
-            reached[profile] = min(reached.get(profile, len(LEVELS)), height)
+            reached[profile] = min(reached.get(profile, len(LEVELS)), level_index)
     return reached
 
 
@@ -203,7 +215,7 @@ class FailureGroup:
 
     @property
     def clause(self) -> str:
-        """The clause of the known mistake, else the one that most failures break, else empty."""
+        """The rule of the known mistake, else the one that most failures break, else empty."""
         if self.mistake is not None and self.mistake.clause:
             return self.mistake.clause
         named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
@@ -229,7 +241,7 @@ class FailureGroup:
         return (*list(texts)[:CRASHES], *rest)
 
     def lines(self, rerun: Rerun) -> Iterator[str]:
-        """Yield lines with the clause, the observed behaviour and the command to reproduce it."""
+        """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
         finding = self.finding
         known = self.first.weighed.known
         if finding is None and known is not None:
@@ -239,55 +251,56 @@ class FailureGroup:
             yield self.advice or mismatches.harm_sentence(self.clause)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
-        if finding is not None and not self.title.startswith(said := mismatches.summarise(finding)):
-            yield f"here: {said}"
+        if finding is not None and not self.title.startswith(text := mismatches.summarise(finding)):
+            yield f"here: {text}"
         yield from self.crash_messages
         if finding is not None:
             yield from map(mismatches.difference_in_words, finding.places[:PLACES])
         yield f"See it again: {rerun.command_for(self.first.id)}"
 
 
-def group_by_cause(
-    weighed: Iterable[CheckedResult], mistakes: Mistakes
-) -> tuple[FailureGroup, ...]:
+def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple[FailureGroup, ...]:
     """Group the unexpected results by cause, the cause with the most scenarios first."""
-    found: dict[tuple[object, str], list[FailingScenario]] = {}
-    for each in weighed:
-        if not each.is_expected and each.result.outcome not in UNDETERMINED:
-            for failure in each.unknown or (None,):
-                entry = None if each.known is None else each.known.key
+    by_key: dict[tuple[object, str], list[FailingScenario]] = {}
+    for result in checked:
+        if not result.is_expected and result.result.outcome not in UNDETERMINED:
+            # A result without a new failure, such as a known one that passes, is grouped by its
+            # entry in the list. A failure is grouped by its defect, or else by its cause.
+            for failure in result.unknown or (None,):
+                entry = None if result.known is None else result.known.key
                 key: object = entry
                 if failure is not None:
                     cause = failure.finding.key
-                    key = mistakes.get(cause, cause)
-                said = "" if is_ordinary_failure(each) else each.complaint
-                found.setdefault((key, said), []).append(FailingScenario(each, failure))
+                    key = defects.get(cause, cause)
+                complaint = "" if is_ordinary_failure(result) else result.complaint
+                by_key.setdefault((key, complaint), []).append(FailingScenario(result, failure))
     groups = []
-    for (key, said), several in found.items():
-        several.sort(key=lambda one: (one.step_count, one.is_random))
-        shown = tuple({each.id: each for each in reversed(several)}.values())[::-1]
+    for (key, complaint), scenarios in by_key.items():
+        scenarios.sort(key=lambda one: (one.step_count, one.is_random))
+        # Keep only the shortest failure of each scenario.
+        shown = tuple({result.id: result for result in reversed(scenarios)}.values())[::-1]
         if isinstance(key, SharedDefect):
-            title = f"{key.text} ({said})" if said else key.text
+            title = f"{key.text} ({complaint})" if complaint else key.text
         else:
             title = result_title(shown[0].weighed, shown[0].failure)
         groups.append(FailureGroup(title, shown, key if isinstance(key, SharedDefect) else None))
-    return tuple(sorted(groups, key=lambda each: -len(each.shown)))
+    return tuple(sorted(groups, key=lambda result: -len(result.shown)))
 
 
-def is_ordinary_failure(weighed: CheckedResult) -> bool:
+def is_ordinary_failure(checked: CheckedResult) -> bool:
     """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
-    return weighed.complaint in OUTCOMES and weighed.result.outcome != "flaky"
+    return checked.complaint in OUTCOMES and checked.result.outcome != "flaky"
 
 
-def result_title(weighed: CheckedResult, failure: ShrunkFailure | None) -> str:
+def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:
     """Return a one-sentence title for an unexpected result."""
     if failure is None:
-        is_known = weighed.known is not None
+        is_known = checked.known is not None
         return (
-            f"{weighed.result.scenario.id} {weighed.complaint}" if is_known else weighed.complaint
+            f"{checked.result.scenario.id} {checked.complaint}" if is_known else checked.complaint
         )
-    said = mismatches.summarise(failure.finding)
-    return said if is_ordinary_failure(weighed) else f"{said} ({weighed.complaint})"
+    text = mismatches.summarise(failure.finding)
+    return text if is_ordinary_failure(checked) else f"{text} ({checked.complaint})"
 
 
 @dataclass(frozen=True)
@@ -300,6 +313,7 @@ class Summary:
     rerun: Rerun
     """The command line that plays one of the scenarios again."""
     weighed: tuple[CheckedResult, ...]
+    """The result of each played scenario, compared with the known failures."""
     is_whole: bool = True
     """Whether the run finished; False if it was interrupted."""
     left_out: tuple[str, ...] = ()
@@ -317,7 +331,7 @@ class Summary:
     repairs: tuple[str, ...] = ()
     """The repairs that the user required of the frontend."""
     probed: ProbeResults | None = None
-    """The results of the scenarios that detect repairs; None if the run reports no holes."""
+    """The results of the scenarios that detect repairs; None if the run reports no bugs."""
     hashes: tuple[SharedDefect, ...] = ()
     """The defects found if the frontend declares Erlang's `phash2` but uses another hash."""
     listed: tuple[known_failures.KnownFailure, ...] = ()
@@ -336,7 +350,10 @@ class Summary:
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {
-            e.key: hash_ for hash_ in self.hashes for e in findings if could_explain(hash_, e)
+            mismatch.key: defect
+            for defect in self.hashes
+            for mismatch in findings
+            if could_explain(defect, mismatch)
         }
         return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}
 
@@ -437,10 +454,10 @@ class Summary:
 def causes_line(summary: Summary) -> str:
     """Return a line such as `31 failures, with 8 different causes`."""
     failures, causes = len(summary.failed), len(summary.causes)
-    said = counted(failures, "failure")
+    text = counted(failures, "failure")
     if causes > 1:
-        return f"{said}, with {causes:,} different causes"
-    return f"{said}, with the same cause" if failures > 1 else said
+        return f"{text}, with {causes:,} different causes"
+    return f"{text}, with the same cause" if failures > 1 else text
 
 
 def escape_text(text: str) -> str:
@@ -450,7 +467,7 @@ def escape_text(text: str) -> str:
 
 def counts_line(summary: Summary) -> str:
     """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
-    said = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
+    text = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
     known = f", {summary.known_count:,} known" if summary.known_count else ""
     scenarios, calls = (
         counted(len(summary.weighed), "scenario"),
@@ -459,7 +476,7 @@ def counts_line(summary: Summary) -> str:
     ran = sum(it.result.outcome != "unsupported" or it.result.calls > 0 for it in summary.weighed)
     is_part = 0 < ran < len(summary.weighed)
     played = f"{scenarios} ({ran:,} ran, making {calls})" if is_part else f"{scenarios}, {calls}"
-    return f"{played}: {said or 'none'}{known}"
+    return f"{played}: {text or 'none'}{known}"
 
 
 def profile_lines(summary: Summary) -> Iterator[str]:

@@ -1,4 +1,9 @@
-"""Formats a run for the terminal."""
+"""Formats a run for the terminal.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state. A *profile* is a group of calls.
+`Summary.weighed` has the results of all played scenarios.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
@@ -49,13 +54,15 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
     full if `is_verbose` is set or there is only one. Scenarios that the adapter does not support
     are only counted, as they are not failures.
     """
-    for weighed in summary.untested if is_verbose else ():
-        yield from failure_with_rerun(weighed, summary.rerun)
+    if is_verbose:
+        for checked in summary.untested:
+            yield from failure_with_rerun(checked, summary.rerun)
     yield from overview_lines(summary, is_verbose=is_verbose)
-    is_whole = is_verbose or len(summary.failed) == 1
-    yield from cause_lines(summary, is_short=is_whole)
-    for weighed in summary.failed if is_whole else ():
-        yield from failure_with_rerun(weighed, summary.rerun)
+    shows_all = is_verbose or len(summary.failed) == 1
+    yield from cause_lines(summary, is_short=shows_all)
+    if shows_all:
+        for checked in summary.failed:
+            yield from failure_with_rerun(checked, summary.rerun)
     yield from ending_lines(summary.bad_endings)
 
 
@@ -67,7 +74,7 @@ def ending_lines(endings: Sequence[BadEnding]) -> Iterator[str]:
 
 
 def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
-    """Yield the counts of a run, what it could not test, the open holes and the level reached."""
+    """Yield the counts of a run, what it could not test, the open bugs and the level reached."""
     checked = CHECKED[summary.level]
     yield f"{summary.implementation}, tested at {summary.level} (this level checks {checked})"
     yield counts_line(summary)
@@ -103,17 +110,17 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
 
 
 def low_level_lines(summary: Summary) -> Iterator[str]:
-    """Yield why profiles reach a lower level than the run was judged at, or why that is L0."""
+    """Yield why profiles reach a lower level than the run was tested at, or why that is L0."""
     results = [each.result for each in summary.weighed]
     reached = profile_levels(
-        (it.level, it.lacks or it.scenario.reported_profiles) for it in results
+        (result.level, result.lacks or result.scenario.reported_profiles) for result in results
     )
     if summary.level == "L0":
         yield "only L0 was tested, as the adapter's welcome or --level asks: try --level L1"
-    for height, (level, higher) in enumerate(pairwise(LEVELS)):
+    for level_index, (level, higher) in enumerate(pairwise(LEVELS)):
         if level == summary.level:
             return
-        profiles = [each for each in PROFILES if reached.get(each) == height]
+        profiles = [each for each in PROFILES if reached.get(each) == level_index]
         failing = [
             each.scenario.id
             for each in results
@@ -171,16 +178,16 @@ def missing_calls_phrase(results: list[ScenarioResult]) -> str:
     return f"{len(calls)} calls of {', '.join(one for one in PROFILES if one in names)}"
 
 
-def failure_with_rerun(weighed: CheckedResult, rerun: Rerun) -> Iterator[str]:
+def failure_with_rerun(checked: CheckedResult, rerun: Rerun) -> Iterator[str]:
     """Yield the description of an unexpected result, and the command to reproduce it."""
-    yield from failure_lines(weighed)
-    yield f"  See it again: {rerun.command_for(weighed.result.scenario.id)}"
+    yield from failure_lines(checked)
+    yield f"  See it again: {rerun.command_for(checked.result.scenario.id)}"
 
 
-def failure_lines(weighed: CheckedResult) -> Iterator[str]:
+def failure_lines(checked: CheckedResult) -> Iterator[str]:
     """Yield the description of an unexpected result, line by line."""
-    result = weighed.result
-    yield f"{result.scenario.id}: {weighed.complaint}"
+    result = checked.result
+    yield f"{result.scenario.id}: {checked.complaint}"
     if result.note:
         yield f"  {result.note}"
     if result.finding is not None:
@@ -205,15 +212,20 @@ def last_lines(written: bytes) -> tuple[str, ...]:
     kept = written.rstrip()
     if len(kept) > COMPLAINTS:
         end = kept[-COMPLAINTS:]
-        is_whole = kept[-COMPLAINTS - 1 :].startswith(b"\n")
-        _, is_cut, rest = end.partition(b"\n")
-        kept = end if is_whole else rest if is_cut else b"..." + end
+        starts_a_line = kept[-COMPLAINTS - 1 :].startswith(b"\n")
+        _, newline, rest = end.partition(b"\n")
+        if starts_a_line:
+            kept = end
+        elif newline:
+            kept = rest
+        else:
+            kept = b"..." + end
     lines = kept.decode(errors="replace").expandtabs().split("\n")
     return tuple(line.rstrip("\r") for line in lines) if kept else ()
 
 
 def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """Yield the clauses that a scenario tests, if the broken clause `found` is not one of them."""
+    """Yield the rules that a scenario tests, if the broken rule `found` is not one of them."""
     if found and found not in clauses:
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 
