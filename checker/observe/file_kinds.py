@@ -113,17 +113,17 @@ def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Inpu
     pipe = None
     try:
         pipe = None if is_regular_file(path) else stack.enter_context(open_pipe(path))
-        sign = KindHint(kind) if kind else read_kind_hint(pipe.copying_stream() if pipe else path)
-        if pipe and not sign.must_stop_reading:
+        hint = KindHint(kind) if kind else read_kind_hint(pipe.copying_stream() if pipe else path)
+        if pipe and not hint.must_stop_reading:
             pipe.copy_the_rest()
     except inputs.UnreadableError as error:
         return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
-    found = Input(path, sign.kind, pipe=pipe)
-    if sign.kind and not sign.is_quoted:
+    found = Input(path, hint.kind, pipe=pipe)
+    if hint.kind and not hint.is_quoted:
         return found
     try:
         return Input(
-            path, kind_of_content(HistoryFile(found.content_path, found.name), sign), pipe=pipe
+            path, kind_of_content(HistoryFile(found.content_path, found.name), hint), pipe=pipe
         )
     except history_files.HistoryError as error:
         return Input(path, None, str(error), pipe)
@@ -146,8 +146,8 @@ class KindHint:
 
 def read_kind_hint(source: Path | io.RawIOBase) -> KindHint:
     """Read a file up to its first event or header, and return what is known of the file's kind."""
-    before, size = bytearray(), 0
-    quoted: list[Kind] = []
+    prefix, size = bytearray(), 0
+    kinds_seen: list[Kind] = []
     # The reader of the file's kind reports what cannot be read.
     with suppress(inputs.UnreadableError):
         for _, line in chain.from_iterable(one_object_per_line(read_batches(source, WHOLE_BYTES))):
@@ -155,12 +155,17 @@ def read_kind_hint(source: Path | io.RawIOBase) -> KindHint:
                 return KindHint(is_binary=True)
             size += len(line)
             if size <= FILE_BYTES:
-                before += line
+                prefix += line
             if CLUE.search(line) and (kind := kind_of_line(line)):
-                quoted.append(kind)
-                if size > FILE_BYTES or len(quoted) > QUOTED or not can_begin_toml(bytes(before)):
-                    return KindHint(quoted[0])
-    return KindHint(quoted[0], is_quoted=True) if quoted else KindHint()
+                kinds_seen.append(kind)
+                # Read on only while this may be a case file that quotes an event or a header.
+                if (
+                    size > FILE_BYTES
+                    or len(kinds_seen) > QUOTED
+                    or not can_begin_toml(bytes(prefix))
+                ):
+                    return KindHint(kinds_seen[0])
+    return KindHint(kinds_seen[0], is_quoted=True) if kinds_seen else KindHint()
 
 
 def kind_of_line(line: bytes) -> Kind | None:
@@ -190,8 +195,8 @@ def can_begin_toml(lines: bytes) -> bool:
     return False
 
 
-def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
-    """Detect a file's kind from its content, when its first lines (`sign`) left that open.
+def kind_of_content(source: HistoryFile, hint: KindHint) -> Kind:
+    """Detect a file's kind from its content, when its first lines (`hint`) left that open.
 
     Raises HistoryError if the kind is unknown.
     """
@@ -199,26 +204,26 @@ def kind_of_content(source: HistoryFile, sign: KindHint) -> Kind:
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
         raise history_files.HistoryError(f"{source.name} is empty: there is nothing to check")
-    word = ""
+    format_word = ""
     with suppress(inputs.UnreadableError):
-        word = format_name(inputs.read_toml(source.path))
-    if sign.kind and not word:
-        return sign.kind
-    looks = None
-    if not word:
+        format_word = format_name(inputs.read_toml(source.path))
+    if hint.kind and not format_word:
+        return hint.kind
+    description = None
+    if not format_word:
         try:
             if (tool := formats.detect_format(source)) in BY_TOOL:
                 return BY_TOOL[tool]
         except formats.OtherFormatError as error:
-            looks = error.looks
-        word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
-    if word in NOT_JUDGED:
-        raise history_files.HistoryError(f"{source.name} {NOT_JUDGED[word]}")
-    if not sign.is_binary and (kind := BY_FORMAT.get(word) or guess_damaged_kind(text)):
+            description = error.looks
+        format_word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
+    if format_word in NOT_JUDGED:
+        raise history_files.HistoryError(f"{source.name} {NOT_JUDGED[format_word]}")
+    if not hint.is_binary and (kind := BY_FORMAT.get(format_word) or guess_damaged_kind(text)):
         return kind
     is_json = text.lstrip().startswith(("{", "["))
-    looks = looks or ("JSON" if is_json else formats.guess_text_format(text))
-    raise history_files.HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
+    description = description or ("JSON" if is_json else formats.guess_text_format(text))
+    raise history_files.HistoryError(f"{source.name} looks like {description}; {TAKEN}")
 
 
 def guess_damaged_kind(text: str) -> Kind | None:

@@ -1,4 +1,8 @@
-"""Reads the start of a pipe twice: first to detect its kind, then to judge it."""
+"""Reads the start of a pipe twice: first to detect its kind, then to judge it.
+
+A pipe cannot be rewound, so the bytes that detection reads are copied to a temporary file. The
+second reader gets that file first, and then the rest of the pipe.
+"""
 
 import io
 import sys
@@ -61,11 +65,12 @@ class Pipe:
 
     def _read_and_copy(self, size: int) -> bytes:
         """Read a chunk and copy it to the temporary file. Binary input raises UnreadableError."""
-        is_first, chunk = not self._kept.tell(), self._read_chunk(size)
+        is_first = self._kept.tell() == 0
+        chunk = self._read_chunk(size)
         self._kept.write(chunk)
         self._kept.flush()
         self._is_binary |= is_first and b"\0\0\0\0" in chunk.partition(b"\n")[0]
-        if self._is_binary:  # and perhaps without an end
+        if self._is_binary:  # such input may never end, as with /dev/zero
             raise UnreadableError("it is not a text file: if it is an archive, unpack it first")
         return chunk
 

@@ -1,4 +1,9 @@
-"""The result of judging a history: anomalies, their records and readers, and coverage counts."""
+"""The result of judging a history: anomalies, their records and readers, and coverage counts.
+
+A *history* lists the calls of clients and their results. An *anomaly* is a result that no correct
+log could give. For example, "b" is acknowledged, and three readers reach the end without it. That
+is one anomaly of the kind `lost`, with three *sightings*.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable
@@ -32,6 +37,7 @@ HISTORY_PROTOCOL = "guarantees of any log protocol"
 HISTORY_CLAIM = "no record was lost, duplicated or reordered"
 """What a pass shows if each record was sent once."""
 Outcome = Literal["ok", "fail", "lost"]
+"""How a call ended: it succeeded, it was certainly refused, or its result is unknown."""
 NEVER = float("inf")
 """The timestamp of an event that never happens, or is not known to happen."""
 LONGEST = 100
@@ -95,17 +101,17 @@ class AffectedRecord(NamedTuple):
     offset: int | None = None
 
     def __str__(self) -> str:
-        said = repr(shorten(self.value))
+        text = repr(shorten(self.value))
         if self.key is not None:
-            said += f" of key {shorten(self.key)!r}"
+            text += f" of key {shorten(self.key)!r}"
         if self.offset is not None:
-            said += f" at offset {self.offset}"
-        said += f" in {shorten(self.topic)}"
+            text += f" at offset {self.offset}"
+        text += f" in {shorten(self.topic)}"
         if not self.sends:
-            return said
+            return text
         acknowledged = ", acknowledged" * any(each.outcome == "ok" for each in self.sends)
         producer, spot, *_ = self.sends[0]
-        return f"{said} (sent by {shorten(producer.name)} on {spot}{acknowledged})"
+        return f"{text} (sent by {shorten(producer.name)} on {spot}{acknowledged})"
 
 
 @dataclass(slots=True)
@@ -153,7 +159,7 @@ class Anomalies:
         kind: Kind,
         about: Hashable,
         record: AffectedRecord | None,
-        seen: Sighting,
+        sighting: Sighting,
         how: str,
         *related: Spot,
     ) -> None:
@@ -162,12 +168,14 @@ class Anomalies:
         Observations with the same `kind` and the same `about`, usually the record, form one
         anomaly.
         """
-        first, known = self._found.get((kind, about), (seen.spot, None))
+        first, known = self._found.get((kind, about), (sighting.spot, None))
         sightings = {} if known is None else known.sightings
-        if seen.spot <= sightings.get(seen.reader, seen).spot:
-            sightings[seen.reader] = seen
-        if known is None or seen.spot < first:
-            self._found[kind, about] = seen.spot, Anomaly(kind, record, how, sightings, related)
+        # Sightings come in any order. Keep each reader's earliest, and describe the earliest of
+        # all.
+        if sighting.spot <= sightings.get(sighting.reader, sighting).spot:
+            sightings[sighting.reader] = sighting
+        if known is None or sighting.spot < first:
+            self._found[kind, about] = sighting.spot, Anomaly(kind, record, how, sightings, related)
 
     def has(self, kind: Kind, about: Hashable) -> bool:
         """Return whether an anomaly of this kind is recorded for `about`, such as a record."""
@@ -192,6 +200,7 @@ class Effort:
     """
 
     FREE = 5_000_000
+    """The budget that any history has, however small it is."""
     PER_RECORD = 30
     KEPT = 10
     """How much of the work budget it costs to remember one missing record for the report."""
@@ -291,8 +300,8 @@ class HistoryVerdict:
 
     def undecided_reasons(self) -> list[str]:
         """Return the doubts to report, without those that may only follow from an anomaly."""
-        is_told = self.unread or self.unfinished or not (self.anomalies or self.is_empty)
-        return list(self.doubts()) if is_told else []
+        is_worth_reporting = self.unread or self.unfinished or not (self.anomalies or self.is_empty)
+        return list(self.doubts()) if is_worth_reporting else []
 
     def checklist(self, name: str = "the history") -> Checklist:
         """Return the checklist of a command that judges nothing but this history."""

@@ -3,12 +3,21 @@
 Each page is linked to the page that returned its cursor. The pages of a stream form trees, because
 a reader may use one cursor twice. A path from a root is called a reading. Readings are never
 merged, so an anomaly in one is what its reader really saw.
+
+For example, a reader asks from `start`, and gets [a, b] with the cursor c1. It asks from c1 and
+gets [c]. After a restart it asks from c1 again, and gets [c, d]. That makes two readings, "a b c"
+and "a b c d", and neither has a duplicate.
+
+Times are line numbers of the history. Each attempt to send a record may store one *copy* of it. A
+*gap* is a place where a reading may rightly lack records, for one of the reasons in `Excuse`. A
+*final* read goes to the stream's end after all produces.
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
+from typing import NamedTuple
 
 from malachi_model.checker.observe.histories.anomalies import NEVER, HistoryClient, Sighting, Spot
 from malachi_model.checker.observe.histories.native import START, CallOutcome, Consume, Promise
@@ -39,12 +48,14 @@ def choose_excuse(
     a record that has a weaker excuse too. If another record needs that skip, the two swap excuses,
     so the order in which records are missed blames none of them.
     """
-    if (best := min(fitting, default=None)) is not Excuse.COUNTED:
+    best = min(fitting, default=None)
+    if best is not Excuse.COUNTED:
         return best, skips, lent
     weaker = min((gap for gap in fitting if gap is not best), default=None)
     if skips >= 1:
         return best, skips - 1, lent + (weaker is not None)
     if weaker is None and lent:
+        # No skip is left, so take one back from a record that has another excuse.
         return max(gaps), skips, lent - 1
     return weaker, skips, lent
 
@@ -56,6 +67,7 @@ class ReadPage:
     reader: HistoryClient
     stream: "PageStream"
     began: int
+    """The line on which the call began. `line` is the one on which it ended."""
     is_final: bool
     parent: "ReadPage | None"
     gaps: tuple[Excuse, ...]
@@ -130,32 +142,37 @@ class PageStream:
         others = [each for each in self.commits.items() if each[0] != client]
         self.commits = dict([*others[-1:], (client, line)])
 
-    def begin_page(self, line: int, asked: Consume) -> ReadPage:
+    def begin_page(self, line: int, call: Consume) -> ReadPage:
         """Begin the page of a consume call, noting why records before it may be missing."""
-        reader, parent = asked.client, self._parent_page(asked)
+        reader, parent = call.client, self._parent_page(call)
         gaps: tuple[Excuse, ...] = ()
-        if asked.origin is None:
+        if call.origin is None:
+            # Without a cursor, the reader resumes at its group's position, which others may move.
             since = parent.line if parent else 0
-            is_moved = any(name != reader.name and at > since for name, at in self.commits.items())
-            gaps = (Excuse.RESUMED,) if is_moved or not asked.is_final else ()
-        elif parent is None and asked.origin != START:
+            is_moved = any(
+                name != reader.name and commit_line > since
+                for name, commit_line in self.commits.items()
+            )
+            gaps = (Excuse.RESUMED,) if is_moved or not call.is_final else ()
+        elif parent is None and call.origin != START:
             gaps = (Excuse.OUTSIDE,)
         if self.promise.retention == "unreported" and not (parent and parent.is_final):
             gaps += (Excuse.RETENTION,)
-        if asked.is_final:
+        if call.is_final:
             self.final_readers[reader] = None
             mark_final_chain(parent)
-        return ReadPage(reader, self, line, asked.is_final, parent, gaps)
+        return ReadPage(reader, self, line, call.is_final, parent, gaps)
 
-    def _parent_page(self, asked: Consume) -> ReadPage | None:
+    def _parent_page(self, call: Consume) -> ReadPage | None:
         """Return the page that gave a consume call its cursor, preferably the reader's own."""
-        origin = asked.origin
-        own = self._own[asked.client].get(origin)
+        origin = call.origin
+        # `own` came through the same node, and `latest` through any node.
+        own = self._own[call.client].get(origin)
         if origin == START:
             return own
-        latest = self._own[HistoryClient(asked.client.name)].get(origin)
-        if origin is None and asked.is_final and latest is not None and latest.is_final:
-            return own
+        latest = self._own[HistoryClient(call.client.name)].get(origin)
+        if origin is None and call.is_final and latest is not None and latest.is_final:
+            return own  # final reads through different nodes are separate readings
         if latest is not None:
             return own if own is not None and own.root != latest.root else latest
         return self._handed.get(origin)
@@ -165,29 +182,33 @@ class PageStream:
         line: int,
         page: ReadPage,
         origin: str | None,
-        got: CallOutcome,
+        outcome: CallOutcome,
         records: tuple[HistoryRecord, ...],
     ) -> None:
         """Fill a page with the answer to its consume call, so that later pages can follow it."""
-        page.line, page.records, page.cursor = line, records, got.cursor
-        if got.skipped == NEVER:
+        page.line, page.records, page.cursor = line, records, outcome.cursor
+        if outcome.skipped == NEVER:
             page.gaps += (Excuse.UNCOUNTED,)
-        elif got.skipped:
-            page.gaps, page.skipped = (*page.gaps, Excuse.COUNTED), got.skipped
+        elif outcome.skipped:
+            page.gaps, page.skipped = (*page.gaps, Excuse.COUNTED), outcome.skipped
         if origin is None and records and not self.promise.allows_repeats:
             self._link_if_retry(page)
         self._attach_page(page)
         page.is_end = page.is_final and not records
         page.leads_to_final = page.is_final
-        own, anywhere = self._own[page.reader], self._own[HistoryClient(page.reader.name)]
-        own[None] = anywhere[None] = page
+        via_this_node, via_any_node = (
+            self._own[page.reader],
+            self._own[HistoryClient(page.reader.name)],
+        )
+        via_this_node[None] = via_any_node[None] = page
+        # A read from `START` begins a new reading, unless an empty page has just returned `START`.
         if origin == START:
-            own.pop(START, None)
+            via_this_node.pop(START, None)
         if page.cursor == START:
             if not records and (origin == START or page.parent is None):
-                own[START] = page
+                via_this_node[START] = page
         elif page.cursor is not None:
-            own[page.cursor] = anywhere[page.cursor] = page
+            via_this_node[page.cursor] = via_any_node[page.cursor] = page
             self._index_cursor(page.cursor, page)
 
     def _link_if_retry(self, page: ReadPage) -> None:
@@ -215,17 +236,20 @@ class PageStream:
             parent.children.append(page)
         else:  # a tuple is smaller, and most pages have one child
             parent.children = [*parent.children, page] if parent.children else (page,)
+        # The reader went on, so the parent was not the end after all.
         if parent.reader == page.reader and (page.is_final or page.records):
             parent.is_end = False
 
     def _index_cursor(self, cursor: str, page: ReadPage) -> None:
         """Remember which page returned a cursor, to link later pages and to compare readers."""
         handed = self._handed.setdefault(cursor, page)
-        if page.digest is None or self.promise.allows_repeats:  # there a cursor is several places
+        # With at-least-once delivery, one cursor may stand for several places in a reading.
+        if page.digest is None or self.promise.allows_repeats:
             return
         first = self._answered.setdefault(cursor, page)
         if first.digest is not None and first.digest != page.digest:
             self.disputes.setdefault(cursor, {first.digest: first}).setdefault(page.digest, page)
+        # Prefer a page without gaps. If two such pages differ, the cursor's place is unknown.
         if handed is not None and handed.digest != page.digest and not page.is_final:
             self._handed[cursor] = page if handed.digest is None else None
 
@@ -233,7 +257,8 @@ class PageStream:
 def mark_final_chain(page: ReadPage | None) -> None:
     """Mark a page and all earlier pages of its chain as part of a read to the stream's end."""
     while page is not None and not page.leads_to_final:
-        page.leads_to_final, page = True, page.parent
+        page.leads_to_final = True
+        page = page.parent
 
 
 @dataclass(slots=True, eq=False)
@@ -273,6 +298,20 @@ class Missing:
     """Whether the reader did receive the missing record later."""
 
 
+class ReaderCheckpoint(NamedTuple):
+    """A saved `ReaderState`. Its large dicts only grow, so their sizes are enough to roll back."""
+
+    got_count: int
+    missing_count: int
+    passed_count: int
+    gaps: dict[Excuse, int]
+    skips: float
+    lent: int
+    gapless: float
+    oldest: float
+    complete: int
+
+
 class ReaderState:
     """The records that a reader has received along one chain of pages, up to the current page.
 
@@ -287,7 +326,9 @@ class ReaderState:
         `restore` does not roll this back.
         """
         self.got: dict[RecordCopy, DeliveredCopy] = {}
+        """The copies that the reader has received, in order."""
         self.last: dict[KeyQueue, DeliveredCopy] = {}
+        """The reader's last delivery of each key."""
         self.missing: dict[RecordCopy, Missing] = {}
         self.passed: dict[tuple[RecordCopy, int] | ReadPage | DeliveredCopy, Missing | None] = {}
         """The records that this reader's cursors skipped, keyed by (record copy, nth skip).
@@ -323,6 +364,7 @@ class ReaderState:
         while stack:
             page, state = stack.pop()
             self.restore(state)
+            # A chain that does not branch needs no checkpoint.
             while True:
                 self._note_gaps(page)
                 yield page
@@ -340,7 +382,8 @@ class ReaderState:
             self.skips += page.skipped
             # A reported skip may be anywhere in its page; the other gaps are before it.
             is_inside = Excuse.COUNTED in page.gaps or Excuse.UNCOUNTED in page.gaps
-            self.gapless, self.oldest = NEVER if is_inside else len(self.got), NEVER
+            self.gapless = NEVER if is_inside else len(self.got)
+            self.oldest = NEVER
         elif self.gapless == NEVER:
             self.gapless = len(self.got)
 
@@ -354,6 +397,7 @@ class ReaderState:
             numbers = self.repeats.get(record)
             if numbers and len(numbers) == len(copies):
                 return None
+            # Take the copy after the last one received, passing over those that a gap excuses.
             number = numbers[-1] + 1 if numbers else 0
             while number + 1 < len(copies) and self._may_be_next_copy(copies[number], page):
                 number += 1
@@ -377,22 +421,25 @@ class ReaderState:
 
     def add_delivery(self, copy: RecordCopy, page: ReadPage) -> DeliveredCopy:
         """Note that the reader received a copy of a record, and return the `DeliveredCopy`."""
-        queue, at = copy.record.queue, len(self.got)
-        previous, latest, oldest = self.last.get(queue), copy, copy.all_stored_by
-        if at >= self.gapless and oldest < self.oldest:
+        queue = copy.record.queue
+        index = len(self.got)
+        previous = self.last.get(queue)
+        latest = copy
+        oldest = copy.all_stored_by
+        if index >= self.gapless and oldest < self.oldest:
             self.oldest = oldest
         if previous is not None:
             if previous.latest.begun > copy.begun:
                 latest = previous.latest
             if previous.at >= self.gapless and previous.oldest < oldest:
                 oldest = previous.oldest
-        made = self.got[copy] = self.last[queue] = DeliveredCopy(
-            copy, page, at, previous, latest, oldest
+        delivery = self.got[copy] = self.last[queue] = DeliveredCopy(
+            copy, page, index, previous, latest, oldest
         )
         if not copy.is_single:
             numbers = self.repeats.setdefault(copy.record, [])
             numbers.append(max(copy.number, numbers[-1]) if numbers else copy.number)
-        return made
+        return delivery
 
     def skips_of(self, copy: RecordCopy) -> Iterator[Missing]:
         """Yield a `Missing` for each time that the reader skipped this copy of a record."""
@@ -401,15 +448,18 @@ class ReaderState:
             yield found
             count += 1
 
-    def checkpoint(self) -> "State":
+    def checkpoint(self) -> ReaderCheckpoint:
         """Return a checkpoint of what the reader has received so far, for `restore`."""
         sizes = len(self.got), len(self.missing), len(self.passed)
-        return sizes, self.gaps, self.skips, self.lent, self.gapless, self.oldest, self.complete
+        return ReaderCheckpoint(
+            *sizes, self.gaps, self.skips, self.lent, self.gapless, self.oldest, self.complete
+        )
 
-    def restore(self, state: "State") -> None:
+    def restore(self, state: ReaderCheckpoint) -> None:
         """Roll back what the reader has received to a state that `checkpoint` returned."""
-        sizes, self.gaps, self.skips, self.lent, self.gapless, self.oldest, self.complete = state
-        while len(self.got) > sizes[0]:
+        self.gaps, self.skips, self.lent = state.gaps, state.skips, state.lent
+        self.gapless, self.oldest, self.complete = state.gapless, state.oldest, state.complete
+        while len(self.got) > state.got_count:
             copy, undone = self.got.popitem()
             if undone.previous is None:
                 del self.last[copy.record.queue]
@@ -417,9 +467,9 @@ class ReaderState:
                 self.last[copy.record.queue] = undone.previous
             if not copy.is_single:
                 self.repeats[copy.record].pop()
-        while len(self.missing) > sizes[1]:
+        while len(self.missing) > state.missing_count:
             self.missing.popitem()
-        while len(self.passed) > sizes[2]:
+        while len(self.passed) > state.passed_count:
             self.passed.popitem()
 
     @property
@@ -440,6 +490,8 @@ class ReaderState:
             return None
         first, fitting = copy.record.copies[0], []
         for gap, line in self.gaps.items():
+            # A gap cannot hide a record that was sent after it. And a group can have moved past a
+            # record only if somebody had received it.
             if first.begun > line or (gap is Excuse.RESUMED and first.delivered > line):
                 continue
             if gap is not Excuse.RETENTION or self._may_have_expired(copy, page):
@@ -455,6 +507,7 @@ class ReaderState:
         last = self.last.get(copy.record.queue)
         if last is None or last.at < self.gapless:
             return False
+        # Either the sends prove that order, or another reader saw it.
         if last.oldest < copy.record.copies[0].begun or last.copy.precedes(copy):
             return True
         followed = self.followed.get(copy, ())
@@ -472,6 +525,3 @@ class ReaderState:
         if copy.is_single and not page.is_final and copy.last_asked > page.line:
             return False
         return page.stream.promise.allows_repeats or copy.record.copies[0].begun < self.oldest
-
-
-State = tuple[tuple[int, int, int], dict[Excuse, int], float, int, float, float, int]

@@ -25,6 +25,7 @@ FORM = 1 << 20
 STRING = 1_000
 """A string longer than this is replaced by its beginning and a hash."""
 TOKEN = re.compile(r'[\[\](){}]|"(?:[^"\\]++|\\.)*+"?|;.*+|\\.')
+"""Matches a bracket, or text whose brackets do not count: a string, comment or character."""
 OPENING = re.compile(r"(?:\s|;.*+)*+([\[(])")
 BLANK = re.compile(r"(?:[\s,]++|;.*+)*+")
 TAG = re.compile(r"#([A-Za-z][\w.*+!?$%&=<>/-]*)")
@@ -40,15 +41,15 @@ def read_forms(source: HistoryFile, lines: Lines | None = None) -> Iterator[tupl
     If the file is a single vector, yield its elements instead. `lines` replaces the file's own
     lines. Raises HistoryError.
     """
-    piece: list[tuple[int, str]] = []
+    batch: list[tuple[int, str]] = []
     size = 0
     for line, text in split_forms(source, lines or source.lines(history_files.WHOLE_BYTES)):
-        piece.append((line, text))
+        batch.append((line, text))
         size += len(text)
         if size > PIECE:
-            yield from parse_batch(source, piece)
-            piece, size = [], 0
-    yield from parse_batch(source, piece)
+            yield from parse_batch(source, batch)
+            batch, size = [], 0
+    yield from parse_batch(source, batch)
 
 
 def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
@@ -60,9 +61,10 @@ def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
         if text[end - 1] != closing:
             raise HistoryError(f"{source.name} was cut off: it does not end in {closing}")
         at, end = opening.end(), end - 1
-    line, counted = 1, 0
+    line, counted_until = 1, 0
     while (blank := BLANK.match(text, at, end)) and (at := blank.end()) < end:
-        line, counted = line + text.count("\n", counted, at), at
+        line += text.count("\n", counted_until, at)
+        counted_until = at
         try:
             form, at = form_at(text, at, end)
         except ValueError as error:
@@ -72,24 +74,27 @@ def split_forms(source: HistoryFile, lines: Lines) -> Iterator[tuple[int, str]]:
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
     """Return the bracketed EDN text at `start`, with long strings shortened, and its end index."""
-    parts, copied, depth, stop, dropped = [], start, 0, end, 0
+    parts = []
+    copied_until, stop = start, end
+    depth = 0
+    dropped = 0  # about how many characters the shortening of strings has saved
     for token in TOKEN.finditer(text, start, end):
-        at, to = token.span()
-        if text[at] in "[({":
+        token_start, token_end = token.span()
+        if text[token_start] in "[({":
             depth += 1
-        elif text[at] in "])}":
+        elif text[token_start] in "])}":
             depth -= 1
             if depth < 1:
-                stop = to
+                stop = token_end
                 break
-        elif text[at] == '"' and to - at > STRING:
-            parts += [text[copied:at], shorten_string(token[0])]
-            copied, dropped = to, dropped + to - at - LONGEST
-        if to - start - dropped > FORM:
+        elif text[token_start] == '"' and token_end - token_start > STRING:
+            parts += [text[copied_until:token_start], shorten_string(token[0])]
+            copied_until, dropped = token_end, dropped + token_end - token_start - LONGEST
+        if token_end - start - dropped > FORM:
             break
     if stop - start - dropped > FORM:
         raise ValueError(f"a bracket is not closed, or the form is longer than {FORM >> 20} MiB")
-    return "".join([*parts, text[copied:stop]]), stop
+    return "".join([*parts, text[copied_until:stop]]), stop
 
 
 def shorten_string(string: str) -> str:
@@ -99,24 +104,25 @@ def shorten_string(string: str) -> str:
     return f'"{begin}... (hash {digest})"'
 
 
-def parse_batch(source: HistoryFile, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
+def parse_batch(source: HistoryFile, batch: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
     """Yield the parsed EDN values of a batch with their lines. Raises HistoryError if invalid."""
-    if not piece:
+    if not batch:
         return
     try:
-        found = parse_forms("\n".join(text for _, text in piece))
+        values = parse_forms("\n".join(text for _, text in batch))
     except ValueError as error:
-        if len(piece) == 1:
-            said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
-            raise source.error_at(piece[0][0], f"it is not EDN ({shorten(said)})") from None
-        found = []
-    if len(piece) == 1:
-        yield from ((piece[0][0], each) for each in found)
-    elif len(found) == len(piece):
-        yield from zip((line for line, _ in piece), found, strict=True)
+        if len(batch) == 1:
+            reason = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
+            raise source.error_at(batch[0][0], f"it is not EDN ({shorten(reason)})") from None
+        values = []
+    if len(batch) == 1:
+        yield from ((batch[0][0], each) for each in values)
+    elif len(values) == len(batch):
+        yield from zip((line for line, _ in batch), values, strict=True)
     else:
-        yield from parse_batch(source, piece[: len(piece) // 2])
-        yield from parse_batch(source, piece[len(piece) // 2 :])
+        # A text is invalid, or is not exactly one value. Bisect the batch to find its line.
+        yield from parse_batch(source, batch[: len(batch) // 2])
+        yield from parse_batch(source, batch[len(batch) // 2 :])
 
 
 def parse_forms(text: str) -> list[Any]:

@@ -1,4 +1,9 @@
-"""Finds what a tool printed in a log, behind the prefixes and inside the JSON of log collectors."""
+"""Finds what a tool printed in a log, behind the prefixes and inside the JSON of log collectors.
+
+For example, Docker Compose prints `consumer-1 | {"name": ...}`, and Docker's own log file has the
+same event as a string inside `{"log": "..."}`. Both give the tool's object. The text around it is
+kept as its *context*, which tells which tool wrote the line.
+"""
 
 import json
 import re
@@ -44,15 +49,15 @@ def split_text(
 ) -> Iterator[LinePart]:
     """Yield a text's wanted JSON objects and other text, unwrapping JSON up to `depth` deep."""
     text, at = COLOUR.sub("", text), 0
-    while depth and (begun := OBJECT.search(text, at)):
+    while depth and (opening := OBJECT.search(text, at)):
         try:
-            found, end = object_at(text, begun.start())
+            json_object, end = object_at(text, opening.start())
         except (RecursionError, ValueError):
             break
-        if before := text[at : begun.start()].strip(", \t"):
+        if before := text[at : opening.start()].strip(", \t"):
             yield LinePart(before, context)
             context += f" {before} "
-        yield from unwrap_object(found, is_wanted, context, depth)
+        yield from unwrap_object(json_object, is_wanted, context, depth)
         at = end
     if text[at:].strip():
         yield LinePart(text[at:], context)
@@ -65,14 +70,15 @@ def object_at(text: str, start: int) -> tuple[Object, int]:
 
 
 def unwrap_object(
-    found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
+    json_object: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
 ) -> Iterator[LinePart]:
     """Yield a JSON object if it is wanted, or else what a log collector wrapped in it."""
-    if is_wanted(found):
-        yield LinePart(found, context)
+    if is_wanted(json_object):
+        yield LinePart(json_object, context)
         return
     inner: list[Object | str] = []
-    fields = list(found.items())
+    fields = list(json_object.items())
+    # The list grows during the loop, which flattens nested objects and lists.
     for name, value in fields:
         if isinstance(value, dict) and not is_wanted(value):
             fields += value.items()
@@ -82,11 +88,11 @@ def unwrap_object(
             inner.append(value)
         else:
             context += f" {name}={value} "
-    for each in inner:
-        if isinstance(each, str):
-            yield from split_text(each, is_wanted, context, depth - 1)
+    for wrapped in inner:
+        if isinstance(wrapped, str):
+            yield from split_text(wrapped, is_wanted, context, depth - 1)
         else:
-            yield LinePart(each, context)
+            yield LinePart(wrapped, context)
 
 
 class Writers:
@@ -99,6 +105,7 @@ class Writers:
 
     def __init__(self) -> None:
         self._known: dict[str, dict[frozenset[str], str]] = {}
+        """By container or process, and then by the words of a context: the name of the tool."""
 
     def identify(self, context: str, line: int, *, is_start: bool) -> str:
         """Return a name for the tool that wrote a line, judging by its prefixes (`context`).

@@ -6,6 +6,10 @@ records that stay undecided.
 
 Each final reading is judged separately. A record that one of them received is not required in the
 others for that reason alone, so their order does not matter.
+
+For example, "b" is acknowledged on line 10, so it is *due* from then on (times are line numbers). A
+final reading requests its last, empty page on line 20 without having received "b". Then "b" is
+lost, unless the reading has an `Excuse`, such as a reported skip.
 """
 
 from collections import defaultdict
@@ -26,7 +30,10 @@ from malachi_model.checker.support.wording import counted
 
 @dataclass(slots=True)
 class StreamEnd:
-    """The last page of a read to a stream's end, with the reasons why it may lack records."""
+    """The last page of a read to a stream's end, with the reasons why it may lack records.
+
+    The fields after `page` are those of `ReaderState` at that page.
+    """
 
     page: cursor_chains.ReadPage
     gaps: dict[Excuse, int]
@@ -50,38 +57,50 @@ class EndChecker:
         self._excused: dict[Excuse, set[RecordCopy]] = {gap: set() for gap in Excuse}
         self._disputed: set[RecordCopy] = set()
         """The unacknowledged records that some reads to the end received, and others did not."""
-        self._homes: defaultdict[KeyQueue, dict[PageStream, None]] = defaultdict(dict)
+        self._streams_by_key: defaultdict[KeyQueue, dict[PageStream, None]] = defaultdict(dict)
         self._due: dict[PageStream, list[RecordCopy]] = {}
+        """The records that a final reading of each stream must have, sorted by when they are due.
+        """
         self._strays: defaultdict[str, list[RecordCopy]] = defaultdict(list)
         """For each topic, the records that no reader received, and whose stream is unknown."""
-        self._finals: defaultdict[str, list[PageStream]] = defaultdict(list)
-        self._open: set[str] = set()
+        self._final_streams: defaultdict[str, list[PageStream]] = defaultdict(list)
+        """For each topic, the streams in which a final reading began."""
+        self._unfinished_topics: set[str] = set()
         """The topics in which readers tried to read a stream to its end, and all failed to."""
         self._ends: defaultdict[PageStream, list[StreamEnd]] = defaultdict(list)
 
     def streams_of(self, queue: KeyQueue) -> Sequence[PageStream]:
         """Return the streams from which readers received records of the key that `queue` holds."""
-        return list(self._homes.get(queue, ()))
+        return list(self._streams_by_key.get(queue, ()))
 
     def compute_due_records(self, streams: Sequence[PageStream], ledger: Ledger) -> None:
         """Work out which records a reader must have received by the end of each stream."""
         due: dict[PageStream, list[HistoryRecord]] = {}
         for stream in streams:
             for record in self.known[stream]:
-                self._homes[record.queue][stream] = None
+                self._streams_by_key[record.queue][stream] = None
             if stream.final_readers:
-                self._finals[stream.topic].append(stream)
+                self._final_streams[stream.topic].append(stream)
                 due[stream] = list(self.known[stream])
                 if not any(final_pages(stream)):
-                    self._open.add(stream.topic)
+                    self._unfinished_topics.add(stream.topic)
+        # A record that none of these streams delivered belongs where its key was seen. If that
+        # leaves several streams, `judge_unplaced` decides.
         placed = {record for records in due.values() for record in records}
-        homes = {key: [each for each in own if each in due] for key, own in self._homes.items()}
+        homes = {
+            key: [each for each in candidates if each in due]
+            for key, candidates in self._streams_by_key.items()
+        }
         for record in ledger.records.values():
             topic = record.name[0]
-            if record not in placed and topic in self._finals and topic not in self._open:
-                own = homes.get(record.queue) or self._finals[topic]
-                if len(own) == 1:
-                    due[own[0]].append(record)
+            if (
+                record not in placed
+                and topic in self._final_streams
+                and topic not in self._unfinished_topics
+            ):
+                candidates = homes.get(record.queue) or self._final_streams[topic]
+                if len(candidates) == 1:
+                    due[candidates[0]].append(record)
                 else:
                     self._strays[topic] += record.copies
         for stream, records in due.items():
@@ -114,6 +133,7 @@ class EndChecker:
         self._effort.spend(reading.complete - start)
         if not page.is_end:
             return
+        # Other pages may continue from this one, so undo afterwards what this check notes.
         state = reading.checkpoint()
         self._effort.spend(len(due) - reading.complete)
         for copy in due[reading.complete :]:
@@ -145,22 +165,25 @@ class EndChecker:
         are considered together.
         """
         for topic, strays in self._strays.items():
-            streams = self._finals[topic]
+            streams = self._final_streams[topic]
             ends = [end for stream in streams for end in self._ends[stream]]
             gapped = [end for end in ends if end.gaps]
-            last = {end.page.reader: end.page for end in sorted(ends, key=lambda at: at.page.line)}
-            until = min(max(end.page.began for end in self._ends[each]) for each in streams)
+            last_pages = {
+                end.page.reader: end.page for end in sorted(ends, key=lambda at: at.page.line)
+            }
+            # A record counts only if every stream was read to its end after the record was due.
+            earliest_end = min(max(end.page.began for end in self._ends[each]) for each in streams)
             skips = sum(max(end.skips for end in self._ends[each]) for each in streams)
             lent = sum(max(end.lent for end in self._ends[each]) for each in streams)
             all_gaps = {gap for end in gapped for gap in end.gaps}
             for copy in strays:
-                if copy.due > until or any(copy in each for each in self._excused.values()):
+                if copy.due > earliest_end or any(copy in each for each in self._excused.values()):
                     continue
                 self._effort.spend(len(gapped))
                 gaps = {gap for end in gapped for gap in end.gaps if can_excuse(end, gap, copy)}
                 gap, skips, lent = cursor_chains.choose_excuse(gaps, all_gaps, skips, lent)
                 if gap is None:
-                    for page in last.values():
+                    for page in last_pages.values():
                         if page.began > copy.due:
                             self._keep_missing(Missing(copy, page))
                 else:
@@ -180,9 +203,11 @@ class EndChecker:
         for record in ledger.records.values():
             delivered = sum(each.delivered < NEVER for each in record.copies)
             acknowledged = sum(each.outcome == "ok" for each in record.attempts)
-            is_whole = delivered and streams[0].promise.allows_repeats
+            confirms_all_sends = delivered and streams[0].promise.allows_repeats
             verdict.acknowledged += acknowledged
-            verdict.confirmed += acknowledged if is_whole else min(acknowledged, delivered)
+            verdict.confirmed += (
+                acknowledged if confirms_all_sends else min(acknowledged, delivered)
+            )
             if not found.has("lost", record):
                 unread.update(each for each in record.copies if self._is_undecided(each, skipped))
         verdict.unread, verdict.skipped = len(unread), len(skipped)
@@ -199,8 +224,8 @@ class EndChecker:
         if unread & self._excused[Excuse.RETENTION]:
             verdict.notes.append("a reading lacks the oldest records, which may have expired")
         if expired:
-            said = f"a reading lacks {counted(expired, 'record')} that other readers got"
-            verdict.notes.append(f"{said}, and that retention may have removed by then")
+            note = f"a reading lacks {counted(expired, 'record')} that other readers got"
+            verdict.notes.append(f"{note}, and that retention may have removed by then")
         if unread & self._disputed:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
@@ -221,7 +246,8 @@ class EndChecker:
             return True
         if copy.is_in_final:
             return False
-        if copy.record.name[0] in self._open:
+        if copy.record.name[0] in self._unfinished_topics:
+            # No reader reached the end, so the record's absence proves nothing.
             return copy.stored < NEVER or copy.is_acknowledged
         if copy in skipped or copy in self._excused[Excuse.RESUMED]:
             return False
@@ -235,6 +261,7 @@ def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
 
     `end` is the last page of that reader's read to the end of the stream.
     """
+    # A gap can only hide a record that existed before the gap's line.
     first, line = copy.record.copies[0], end.gaps.get(gap, 0)
     if gap is Excuse.RETENTION and first.begun >= end.page.young_from:
         return False

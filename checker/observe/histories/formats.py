@@ -1,4 +1,8 @@
-"""Detects the format of a client history, and passes the file to the judge for that format."""
+"""Detects the format of a client history, and passes the file to the judge for that format.
+
+We read our own (native) format, the logs of Kafka's verifiable producer and consumer, and Jepsen's
+histories. Many other formats are recognised only so that the error can say what the file is.
+"""
 
 import csv
 import re
@@ -96,13 +100,13 @@ def detect_format(source: HistoryFile) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.read_head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
-    found = next(json_objects_in(text), None)
-    is_ours = str((found or {}).get("format")).startswith("malachi-") or is_native_json(text)
+    first_object = next(json_objects_in(text), None)
+    is_ours = str((first_object or {}).get("format")).startswith("malachi-") or is_native_json(text)
     if not is_ours and "\0" not in text and (kind := format_by_lines(source)):
         return kind
-    for magic, said in PACKED.items():
+    for magic, description in PACKED.items():
         if head.startswith(magic):
-            raise unsupported_error(source, said)
+            raise unsupported_error(source, description)
     if "\0" in text:
         raise unsupported_error(source, BINARY)
     first = next((line for line in text.splitlines() if line.strip()), "").strip()
@@ -112,8 +116,8 @@ def detect_format(source: HistoryFile) -> Kind:
         return Kind.JEPSEN_EDN
     if ARRAY.match(text):
         return format_by_start(source, text)
-    if found is not None:
-        return format_by_object(source, found)
+    if first_object is not None:
+        return format_by_object(source, first_object)
     if first.startswith(("{", "[")):
         return format_by_start(source, text)
     raise unsupported_error(source, guess_text_format(text))
@@ -140,29 +144,29 @@ def is_native_json(text: str) -> bool:
 def json_objects_in(text: str) -> Iterator[dict[str, Any]]:
     """Yield, parsed, each line that is a JSON object, and then the whole text if it is one."""
     lines = [line.strip() for line in text.split("\n")]
-    for each in [*(line for line in lines if line.startswith("{")), text]:
+    for candidate in [*(line for line in lines if line.startswith("{")), text]:
         try:
-            found = orjson.loads(each)
+            found = orjson.loads(candidate)
         except orjson.JSONDecodeError:
             continue
         if isinstance(found, dict):
             yield found
 
 
-def format_by_object(source: HistoryFile, found: dict[str, Any]) -> Kind:
+def format_by_object(source: HistoryFile, first_object: dict[str, Any]) -> Kind:
     """Detect a file's format from its first JSON object. Raises HistoryError if unsupported."""
-    if "format" in found and "type" not in found:
-        for ours, said in OURS.items():
-            if str(found["format"]).startswith(ours):
-                raise unsupported_error(source, said)
+    if "format" in first_object and "type" not in first_object:
+        for prefix, description in OURS.items():
+            if str(first_object["format"]).startswith(prefix):
+                raise unsupported_error(source, description)
         return Kind.NATIVE
-    if found.keys() >= {"type", "process"}:
+    if first_object.keys() >= {"type", "process"}:
         return Kind.JEPSEN_JSON
-    if "#meta" in found or found.keys() >= {"vars", "states"}:
+    if "#meta" in first_object or first_object.keys() >= {"vars", "states"}:
         raise unsupported_error(source, "an ITF trace, as Apalache and Quint write it")
-    if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
+    if first_object.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
         return Kind.NATIVE  # without its header, which the native reader asks for
-    keys = shorten(", ".join(list(found)[:3])) or "nothing in it"
+    keys = shorten(", ".join(list(first_object)[:3])) or "nothing in it"
     raise unsupported_error(source, f"JSON with {keys}")
 
 
@@ -187,12 +191,17 @@ def format_by_start(source: HistoryFile, text: str) -> Kind:
 
 def guess_text_format(text: str) -> str:
     """Guess the format of a text that is neither JSON nor EDN, for the error message."""
-    for pattern, said in TEXTS:
+    for pattern, description in TEXTS:
         if pattern.search(text):
-            return said
+            return description
     lines = text.splitlines()[:20]
-    for name, mark in (("CSV", ","), ("CSV with semicolons", ";"), ("a table with tabs", "\t")):
-        rows = [len(row) for row in csv.reader(lines, delimiter=mark) if row]
+    for name, delimiter in (
+        ("CSV", ","),
+        ("CSV with semicolons", ";"),
+        ("a table with tabs", "\t"),
+    ):
+        rows = [len(row) for row in csv.reader(lines, delimiter=delimiter) if row]
+        # A table has rows of equal length. The last is ignored, because it may be cut off.
         if len(rows) > 1 and rows[0] > 1 and len(set(rows[:-1])) == 1:
             return name
     return "plain text"
@@ -239,10 +248,10 @@ def judge_files(
     pairs = zip(sources, kinds, strict=True)
     source, kind = next(each for each in pairs if each[1] is not Kind.VERIFIABLE)
     if len(sources) > 1:
-        said = "is no log" if source.read_head().strip() else "is empty, and no log"
+        problem = "is no log" if source.read_head().strip() else "is empty, and no log"
         raise HistoryError(
-            f"{source.name} {said} of Kafka's verifiable tools: only their logs are read together,"
-            " and any other history is checked alone"
+            f"{source.name} {problem} of Kafka's verifiable tools: only their logs are read"
+            " together, and any other history is checked alone"
         )
     if kind is Kind.NATIVE:
         if is_complete:

@@ -74,15 +74,15 @@ class HistoryFile:
                     yield number, value
         except UnreadableError as error:
             if error.is_cut_off:
-                said = f"line {error.line} ends in the middle"
-                raise Cutoff(f"{self.name} was cut off: {said}") from None
+                reason = f"line {error.line} ends in the middle"
+                raise Cutoff(f"{self.name} was cut off: {reason}") from None
             raise HistoryError(error.with_location(Path(self.name))) from None
 
-    def error_at(self, line: int | None, said: str) -> HistoryError:
+    def error_at(self, line: int | None, reason: str) -> HistoryError:
         """Return a HistoryError that names this file and, if one is given, the line."""
         if line is None:
-            return HistoryError(f"{self.name} cannot be read: {said}")
-        return HistoryError(f"{self.name}, line {line}: {said}")
+            return HistoryError(f"{self.name} cannot be read: {reason}")
+        return HistoryError(f"{self.name}, line {line}: {reason}")
 
 
 def check_lengths(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
@@ -104,22 +104,28 @@ def join_lines(lines: Iterator[tuple[int, bytes]]) -> str:
 
 def array_entries(text: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, entry) for a JSON array; entries on one line get consecutive numbers."""
-    at, counted, line, number = text.index("["), 0, 1, 0
-    start, window = 0, text[:LINE_BYTES]
+    at = text.index("[")
+    line, counted_until = 1, 0  # the line number at the index `counted_until`
+    number = 0
+    # The decoder sees only a window of the text, which bounds the size of one entry.
+    window_start, window = 0, text[:LINE_BYTES]
     while text[at : at + 1] != "]":
         at = skip_space(text, at + 1)
-        line, counted = line + text.count("\n", counted, at), at
+        line += text.count("\n", counted_until, at)
+        counted_until = at
         number = max(number + 1, line)
-        if at - start > LINE_BYTES // 2:
-            start, window = at, text[at : at + LINE_BYTES]
+        if at - window_start > LINE_BYTES // 2:
+            window_start, window = at, text[at : at + LINE_BYTES]
         try:
-            value, end = WHOLE.raw_decode(window, at - start)
-            if inputs.is_too_deep(window[at - start : end].encode("utf-8", "surrogateescape")):
+            value, end = WHOLE.raw_decode(window, at - window_start)
+            if inputs.is_too_deep(
+                window[at - window_start : end].encode("utf-8", "surrogateescape")
+            ):
                 raise UnreadableError(f"nested more than {DEPTH} deep")  # noqa: TRY301 - gets its line
         except json.JSONDecodeError as error:
             is_cut_off = not text.rstrip().endswith("]")
-            said = f"not JSON, or an entry of more than {LINE_BYTES >> 21} MiB: {error.msg}"
-            raise UnreadableError(said, line, is_cut_off=is_cut_off) from None
+            reason = f"not JSON, or an entry of more than {LINE_BYTES >> 21} MiB: {error.msg}"
+            raise UnreadableError(reason, line, is_cut_off=is_cut_off) from None
         except RecursionError:
             raise UnreadableError(f"nested more than {DEPTH} deep", line) from None
         except UnreadableError as error:
@@ -127,7 +133,7 @@ def array_entries(text: str) -> Iterator[tuple[int, Any]]:
         except ValueError:
             raise UnreadableError("a number has too many digits", line) from None
         yield number, value
-        at = skip_space(text, start + end)
+        at = skip_space(text, window_start + end)
         if text[at : at + 1] not in {",", "]"}:
             raise UnreadableError("not JSON: a comma is missing", line, is_cut_off=at == len(text))
     if skip_space(text, at + 1) < len(text):
@@ -149,8 +155,8 @@ def open_sources(
     Raises HistoryError. `-` is standard input. `copies` has a file with the content of each pipe
     that was already read.
     """
-    for at, path in enumerate(paths):
-        if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
+    for index, path in enumerate(paths):
+        if any(path.exists() and path.samefile(each) for each in paths[:index] if each.exists()):
             raise HistoryError(f"{path} is given twice: name each file once")
     labels = [str(path) if path.is_fifo() else path.name for path in paths]
     if len(set(labels)) < len(labels):
@@ -160,8 +166,10 @@ def open_sources(
         for path, label in zip(paths, labels, strict=True):
             name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
             try:
-                kept = stack.enter_context(inputs.rereadable_path((copies or {}).get(path, path)))
+                rereadable = stack.enter_context(
+                    inputs.rereadable_path((copies or {}).get(path, path))
+                )
             except UnreadableError as error:
                 raise HistoryError(f"{name} cannot be read: {error}") from None
-            sources.append(HistoryFile(kept, name, brief if len(paths) > 1 else ""))
+            sources.append(HistoryFile(rereadable, name, brief if len(paths) > 1 else ""))
         yield sources

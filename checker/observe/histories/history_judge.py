@@ -1,4 +1,11 @@
-"""Judges a history in our own format: collects its events, then checks what the readers got."""
+"""Judges a history in our own format: collects its events, then checks what the readers got.
+
+Produces go into a `Ledger`, and pages into the `PageStream` of their stream. `StreamJudge` compares
+the two at the end. Times are line numbers of the history.
+
+The positions of consumer groups are checked here. For example, a node acknowledges a commit of 5,
+and then one of 9. That node must not answer 5 afterwards, but another node still may.
+"""
 
 from bisect import bisect_right
 from collections.abc import Iterable
@@ -46,52 +53,54 @@ class Positions:
     own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
     """The input line on which the last acknowledged commit began, by node and consumer group."""
 
-    def begin_commit(self, asked: CommitCall) -> None:
+    def begin_commit(self, call: CommitCall) -> None:
         """Count a commit call that has begun as one that may take effect."""
-        self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
+        self.commits.setdefault((group_of(call), call.cursor), Commits()).possible += 1
 
     def end_commit(
-        self, line: int, began: int, asked: CommitCall, outcome: anomalies.Outcome
+        self, line: int, began: int, call: CommitCall, outcome: anomalies.Outcome
     ) -> None:
         """Record the outcome of a commit call that ran from line `began` to `line`."""
-        group = group_of(asked)
-        commits = self.commits[group, asked.cursor]
+        group = group_of(call)
+        commits = self.commits[group, call.cursor]
         if outcome == "fail":
             commits.possible -= 1
         elif outcome == "ok":
             commits.acknowledged += 1
             commits.last_acknowledged = line
-            if asked.client.node is not None:
-                place = asked.client.node, group
+            if call.client.node is not None:
+                place = call.client.node, group
                 self.own[place] = max(began, self.own.get(place, 0))
 
-    def last_own_commit(self, asked: Committed) -> int:
+    def last_own_commit(self, call: Committed) -> int:
         """Return the line on which the group's last successful commit at this node began, or 0."""
-        return self.own.get((asked.client.node, group_of(asked)), 0)
+        return self.own.get((call.client.node, group_of(call)), 0)
 
-    def check_position(self, line: int, own: int, asked: Committed, cursor: str) -> None:
+    def check_position(self, line: int, last_commit: int, call: Committed, cursor: str) -> None:
         """Report an anomaly if a node answers a wrong position (`cursor`) for a consumer group.
 
         It must have been committed, and no later commit at the same node may have replaced it.
+
+        `last_commit` is what `last_own_commit` returned when the call began.
         """
-        commits = self.commits.get((group_of(asked), cursor))
+        commits = self.commits.get((group_of(call), cursor))
         is_known = commits is not None and commits.possible > 0
-        if commits is not None and is_known and commits.effective_by >= own:
+        if commits is not None and is_known and commits.effective_by >= last_commit:
             return
-        seen = anomalies.Sighting(Spot(line), asked.client, asked.stream)
-        how = f"group {shorten(asked.group)!r} is at {shorten(cursor)} in stream "
-        how += f"{shorten(asked.stream)} of {shorten(asked.topic)}, "
-        how += f"as {asked.client} is answered, and "
+        sighting = anomalies.Sighting(Spot(line), call.client, call.stream)
+        how = f"group {shorten(call.group)!r} is at {shorten(cursor)} in stream "
+        how += f"{shorten(call.stream)} of {shorten(call.topic)}, "
+        how += f"as {call.client} is answered, and "
         if is_known:
-            how += f"that node had acknowledged a later commit, from line {own}"
-            self.found.add("position", line, None, seen, how, Spot(own))
+            how += f"that node had acknowledged a later commit, from line {last_commit}"
+            self.found.add("position", line, None, sighting, how, Spot(last_commit))
         else:
-            self.found.add("position", line, None, seen, how + "nobody committed that")
+            self.found.add("position", line, None, sighting, how + "nobody committed that")
 
 
-def group_of(asked: CommitCall | Committed) -> Group:
+def group_of(call: CommitCall | Committed) -> Group:
     """Return the group, topic and stream whose position a call is about."""
-    return asked.group, asked.topic, asked.stream
+    return call.group, call.topic, call.stream
 
 
 class SendTimes:
@@ -160,35 +169,35 @@ class NativeHistory:
             case native.FaultNote(fields):
                 self._verdict.faults += fields.get("phase") != "end"
 
-    def _stream_of(self, asked: Consume | CommitCall) -> PageStream:
+    def _stream_of(self, call: Consume | CommitCall) -> PageStream:
         """Return the stream that a call is about, creating it if needed."""
-        name = asked.topic, asked.stream
+        name = call.topic, call.stream
         if name not in self._streams:
             self._streams[name] = PageStream(*name, self._promise)
         return self._streams[name]
 
-    def _end_call(self, line: int, got: native.CallOutcome) -> None:
+    def _end_call(self, line: int, result: native.CallOutcome) -> None:
         """Record how a call ended. If it answers a group's committed position, check that too."""
-        asked, noted = self._open.pop(got.id)
-        self._verdict.calls[asked.op][got.outcome] += 1
+        call, noted = self._open.pop(result.id)
+        self._verdict.calls[call.op][result.outcome] += 1
         if isinstance(noted, Attempt):
-            noted.outcome, noted.ended = got.outcome, line
+            noted.outcome, noted.ended = result.outcome, line
         elif isinstance(noted, ReadPage):
-            if got.outcome == "ok" and isinstance(asked, Consume):
-                self._verdict.delivered += len(got.records)
-                records = [self._ledger.intern_record(asked.topic, *each) for each in got.records]
-                noted.young_from = self._sends.young_from(got.time)
-                noted.stream.fill_page(line, noted, asked.origin, got, tuple(records))
-        elif isinstance(asked, CommitCall):
-            self._positions.end_commit(line, noted, asked, got.outcome)
-        elif isinstance(asked, Committed) and got.cursor is not None:
-            self._positions.check_position(line, noted, asked, got.cursor)
+            if result.outcome == "ok" and isinstance(call, Consume):
+                self._verdict.delivered += len(result.records)
+                records = [self._ledger.intern_record(call.topic, *each) for each in result.records]
+                noted.young_from = self._sends.young_from(result.time)
+                noted.stream.fill_page(line, noted, call.origin, result, tuple(records))
+        elif isinstance(call, CommitCall):
+            self._positions.end_commit(line, noted, call, result.outcome)
+        elif isinstance(call, Committed) and result.cursor is not None:
+            self._positions.check_position(line, noted, call, result.cursor)
 
     def judge_collected(self) -> HistoryVerdict:
         """Judge the events so far, counting unanswered calls as lost; return the verdict."""
         verdict = self._verdict
-        for asked, _ in self._open.values():
-            verdict.calls[asked.op]["lost"] += 1
+        for call, _ in self._open.values():
+            verdict.calls[call.op]["lost"] += 1
         StreamJudge(self._ledger, self._promise, self._found, verdict).judge(
             list(self._streams.values())
         )

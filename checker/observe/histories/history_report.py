@@ -24,17 +24,17 @@ def report_lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Itera
     """Yield the text report on a history, with at most `shown` readers and anomalies per kind."""
     counts: Counter[Kind] = Counter()
     readers: defaultdict[anomalies.HistoryClient, Counter[Kind]] = defaultdict(Counter)
-    for each in verdict.anomalies:
-        counts[each.kind] += 1
-        for reader in each.sightings:
-            readers[reader][each.kind] += 1
-        if counts[each.kind] <= shown:
-            yield f"{each.first.spot}: {each.kind}: {each.text}"
+    for anomaly in verdict.anomalies:
+        counts[anomaly.kind] += 1
+        for reader in anomaly.sightings:
+            readers[reader][anomaly.kind] += 1
+        if counts[anomaly.kind] <= shown:
+            yield f"{anomaly.first.spot}: {anomaly.kind}: {anomaly.text}"
     for kind, count in sorted(counts.items()):
         if count > shown:
             yield f"and {count - shown:,} more {kind}"
-    for reader, own in list(readers.items())[:shown]:
-        yield f"seen by {reader}: {format_counts(own)}"
+    for reader, reader_counts in list(readers.items())[:shown]:
+        yield f"seen by {reader}: {format_counts(reader_counts)}"
     if len(readers) > shown:
         yield f"and by {len(readers) - shown:,} more readers"
     yield from verdict.undecided_reasons()
@@ -61,8 +61,8 @@ def summary_lines(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
     """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
         words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
-        ended = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
-        yield f"{CALLS_SAID.get(op, f'{op} calls')}: {ended}"
+        outcomes = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
+        yield f"{CALLS_SAID.get(op, f'{op} calls')}: {outcomes}"
     acknowledged = counted(verdict.acknowledged, "acknowledged record")
     parts = [f"{verdict.confirmed:,} of {acknowledged} delivered"]
     if verdict.final_readings:
@@ -93,8 +93,8 @@ def json_report(verdict: anomalies.HistoryVerdict) -> dict[str, object]:
         "events": verdict.events,
         "faults": verdict.faults,
         "calls": {
-            op: {word: ended[each] for each, word in OUTCOMES.items()}
-            for op, ended in sorted(verdict.calls.items())
+            op: {word: outcomes[each] for each, word in OUTCOMES.items()}
+            for op, outcomes in sorted(verdict.calls.items())
         },
         "records": {
             "sent": verdict.produced,
@@ -149,11 +149,15 @@ def record_json(record: anomalies.AffectedRecord) -> dict[str, object]:
     }
 
 
-def sighting_json(seen: Sighting) -> dict[str, object]:
+def sighting_json(sighting: Sighting) -> dict[str, object]:
     """Return one observation of an anomaly as JSON: its reader, its stream and its line."""
-    name, node = seen.reader
-    said = {"reader": shorten(name), "node": node and shorten(node), "stream": shorten(seen.stream)}
-    return spot_json(seen.spot) | said
+    name, node = sighting.reader
+    fields = {
+        "reader": shorten(name),
+        "node": node and shorten(node),
+        "stream": shorten(sighting.stream),
+    }
+    return spot_json(sighting.spot) | fields
 
 
 def spot_json(spot: Spot) -> dict[str, object]:

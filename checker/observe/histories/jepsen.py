@@ -2,6 +2,11 @@
 
 Two entries of the same process begin and end an operation. Sends and polls carry offsets. A process
 continues where its last poll ended, until it is reassigned keys or an operation fails.
+
+For example, an `:invoke` entry with the value `[[:send 3 "a"]]` sends "a" to key 3, and its `:ok`
+entry `[[:send 3 [7 "a"]]]` gives the offset 7. A poll answers `[[:poll {3 [[7 "a"]]}]]`. The type
+`:info` means that the outcome is unknown. A Jepsen key is a partition, and a time is the number of
+an entry. This module collects the sends and reads of each key, and `offsets` checks them.
 """
 
 import re
@@ -41,24 +46,25 @@ Operation = Mapping[str, Any]
 def judge_file(source: HistoryFile, *, is_edn: bool, is_complete: bool) -> anomalies.HistoryVerdict:
     """Judge a Jepsen history, or a log that contains its operations. Raises HistoryError."""
     try:
-        found = edn_operations(read_forms(source)) if is_edn else source.json_values()
-        return judge_operations(source, found, is_complete=is_complete)
+        operations = edn_operations(read_forms(source)) if is_edn else source.json_values()
+        return judge_operations(source, operations, is_complete=is_complete)
     except HistoryError:
+        # The file is not a plain history. It may be a log with operations among other text.
         log = PrintedOperations(source)
         if not (log.has_other_text and (log.edn if is_edn else log.json)):
             raise
     if log.damaged:
         raise source.error_at(log.damaged, "it has only a part of an operation, or a damaged one")
-    found = edn_operations(read_forms(source, iter(log.edn))) if is_edn else iter(log.json)
-    verdict = judge_operations(source, found, is_complete=is_complete)
+    operations = edn_operations(read_forms(source, iter(log.edn))) if is_edn else iter(log.json)
+    verdict = judge_operations(source, operations, is_complete=is_complete)
     if skipped := log.lines - len({line for line, _ in (log.edn if is_edn else log.json)}):
         verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an operation")
     return verdict
 
 
-def edn_operations(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
+def edn_operations(forms: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
     """Yield each EDN value with its line number; a map's keys are converted to strings."""
-    for line, form in found:
+    for line, form in forms:
         is_map = isinstance(form, Mapping)
         yield line, {term_text(key): value for key, value in form.items()} if is_map else form
 
@@ -163,10 +169,10 @@ class JepsenKey:
 
         Such a read ends with `EMPTY_POLLS` empty polls, all after the last successful send.
         """
-        for each in self.finals.values():
-            is_idle = len(each.polls) - each.since >= EMPTY_POLLS
-            if is_idle and (began := each.polls[each.since][0]) > self.acknowledged:
-                each.run.end, each.run.ended = each.polls[-1][1], began
+        for progress in self.finals.values():
+            is_idle = len(progress.polls) - progress.since >= EMPTY_POLLS
+            if is_idle and (began := progress.polls[progress.since][0]) > self.acknowledged:
+                progress.run.end, progress.run.ended = progress.polls[-1][1], began
         return offsets.PartitionLog(f"key {name}", self.sent, self.runs, unlogged)
 
 
@@ -177,6 +183,7 @@ class JepsenHistory:
         self._source = source
         self._keys: defaultdict[str, JepsenKey] = defaultdict(JepsenKey)
         self._open: dict[str, tuple[int, int, Operation]] = {}
+        """The unfinished operation of each process: its line, its time and its `invoke` entry."""
         self._consumers: defaultdict[str, ProcessPositions] = defaultdict(ProcessPositions)
         self._subscribed: set[str] = set()
         self._others: dict[str, int] = {}
@@ -192,57 +199,68 @@ class JepsenHistory:
         if not isinstance(entry, Mapping):
             raise TypeError("it is not a map")
         self._time += 1
-        who, kind = term_text(entry["process"]), term_text(entry["type"])
-        is_note = type(entry["process"]) is not int and kind == "info" and who not in self._open
-        if (is_note or who == "nemesis") and term_text(entry.get("f")) not in TRANSACTIONS:
+        process, entry_type = term_text(entry["process"]), term_text(entry["type"])
+        # Jepsen's fault injector, the nemesis, logs entries that end no operation.
+        is_note = (
+            type(entry["process"]) is not int and entry_type == "info" and process not in self._open
+        )
+        if (is_note or process == "nemesis") and term_text(entry.get("f")) not in TRANSACTIONS:
             self._verdict.faults += 1
             return
-        if kind == "invoke":
-            if who in self._open:
-                raise ValueError(f"process {who} begins it before its last one ended")
-            self._open[who] = line, self._time, entry
+        if entry_type == "invoke":
+            if process in self._open:
+                raise ValueError(f"process {process} begins it before its last one ended")
+            self._open[process] = line, self._time, entry
             return
-        if kind not in OUTCOMES:
-            raise ValueError(f"its type is {kind}, and not one of invoke, {', '.join(OUTCOMES)}")
-        if who not in self._open:
-            raise ValueError(f"process {who} ends an operation that it did not begin")
-        self._end_operation(who, line, kind, entry)
+        if entry_type not in OUTCOMES:
+            raise ValueError(
+                f"its type is {entry_type}, and not one of invoke, {', '.join(OUTCOMES)}"
+            )
+        if process not in self._open:
+            raise ValueError(f"process {process} ends an operation that it did not begin")
+        self._end_operation(process, line, entry_type, entry)
 
-    def _end_operation(self, who: str, line: int, kind: str, entry: Operation) -> None:
-        """End the open operation of process `who`, and record what it sent, read or reassigned."""
-        began_line, began, asked = self._open.pop(who)
-        name = term_text(asked["f"])
+    def _end_operation(self, process: str, line: int, entry_type: str, entry: Operation) -> None:
+        """End the open operation of a process, and record what it sent, read or reassigned."""
+        began_line, began, invocation = self._open.pop(process)
+        name = term_text(invocation["f"])
         if name not in KNOWN:
             self._others.setdefault(name, began_line)
-            self._forget_positions(who)
+            self._forget_positions(process)
         elif term_text(entry.get("f", name)) != name:
-            raise ValueError(f"process {who} began {name} and ends {term_text(entry['f'])}")
+            raise ValueError(f"process {process} began {name} and ends {term_text(entry['f'])}")
         elif name in TRANSACTIONS:
             self._is_kafka = True
-            steps = sends_and_polls(asked, entry)
-            self._record_sends(Spot(began_line), began, asked, kind, steps, Spot(line))
-            if kind != "ok" and name != "send":
-                self._forget_positions(who)
+            steps = sends_and_polls(invocation, entry)
+            self._record_sends(Spot(began_line), began, invocation, entry_type, steps, Spot(line))
+            if entry_type != "ok" and name != "send":
+                self._forget_positions(process)
             if name == "poll" or any(term_text(each[0]) == "poll" for each in steps):
-                self._record_polls(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
+                self._record_polls(
+                    process, Spot(line), began, entry_type, {**invocation, **entry, "value": steps}
+                )
             elif any(rebalanced_keys(entry)):
-                self._forget_positions(who)
+                self._forget_positions(process)
         elif name in ASSIGNMENTS or name == "crash":
-            self._record_assignment(who, name, kind, asked)
+            self._record_assignment(process, name, entry_type, invocation)
 
-    def _record_assignment(self, who: str, name: str, kind: str, asked: Operation) -> None:
+    def _record_assignment(
+        self, process: str, name: str, entry_type: str, invocation: Operation
+    ) -> None:
         """Record an assign, subscribe or crash, after which a process may read from elsewhere."""
-        self._forget_positions(who)
+        self._forget_positions(process)
         if name == "subscribe":
-            self._subscribed.add(who)
-        elif name == "assign" and kind == "ok":
-            self._subscribed.discard(who)
-            if asked.get("seek-to-beginning?"):
-                self._start_reading(who, client_of(asked), map(term_text, asked["value"]))
+            self._subscribed.add(process)
+        elif name == "assign" and entry_type == "ok":
+            self._subscribed.discard(process)
+            if invocation.get("seek-to-beginning?"):
+                self._start_reading(
+                    process, client_of(invocation), map(term_text, invocation["value"])
+                )
 
-    def _start_reading(self, who: str, reader: HistoryClient, keys: Iterable[str]) -> None:
+    def _start_reading(self, process: str, reader: HistoryClient, keys: Iterable[str]) -> None:
         """Note that a process starts to read each of these keys from its beginning."""
-        consumer = self._consumers[who]
+        consumer = self._consumers[process]
         for key in keys:
             run = ReadRun(reader, is_from_start=True)
             position = ReadProgress(run, consumer.polls, time=self._time)
@@ -250,52 +268,57 @@ class JepsenHistory:
             self._keys[key].runs.append(position.run)
             self._keys[key].finals[reader] = position
 
-    def _forget_positions(self, who: str) -> None:
+    def _forget_positions(self, process: str) -> None:
         """Forget a process's positions, because its next poll may start at any offset."""
-        self._consumers.pop(who, None)
+        self._consumers.pop(process, None)
 
     def _record_sends(
         self,
         spot: Spot,
         began: int,
-        asked: Operation,
-        kind: str,
+        invocation: Operation,
+        entry_type: str,
         steps: Sequence[Any],
         end: Spot | None,
     ) -> None:
         """Count an operation as a produce or consume call, and record each send in `steps`."""
-        names = {term_text(each[0]) for each in steps} or {term_text(asked["f"])}
+        names = {term_text(step[0]) for step in steps} or {term_text(invocation["f"])}
         for name, op in (("send", "produce"), ("poll", "consume")):
             if name in names:
-                self._verdict.calls[op][OUTCOMES[kind]] += 1
-        for at, each in enumerate(steps):
-            name = term_text(each[0])
+                self._verdict.calls[op][OUTCOMES[entry_type]] += 1
+        for index, step in enumerate(steps):
+            name = term_text(step[0])
             if name == "poll":
                 continue
             if name != "send":
                 raise ValueError(f"{name} is neither send nor poll")
-            offset, value = offset_and_value(each[2])
-            sent = SentRecord(client_of(asked), term_text(value), spot, OUTCOMES[kind], offset)
-            sent.began, sent.answered, sent.index = began, end, at
-            key = self._keys[term_text(each[1])]
+            offset, value = offset_and_value(step[2])
+            sent = SentRecord(
+                client_of(invocation), term_text(value), spot, OUTCOMES[entry_type], offset
+            )
+            sent.began, sent.answered, sent.index = began, end, index
+            key = self._keys[term_text(step[1])]
             key.sent.append(sent)
-            if kind == "ok":
+            if entry_type == "ok":
                 sent.ended = key.acknowledged = self._time
 
-    def _record_polls(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
-        """Add the records that an operation polled to the reads of process `who`."""
+    def _record_polls(
+        self, process: str, spot: Spot, began: int, entry_type: str, entry: Operation
+    ) -> None:
+        """Add the records that an operation polled to the reads of a process."""
         moved, reader = set(rebalanced_keys(entry)), client_of(entry)
-        consumer = self._consumers[who]
-        positions, outcome = consumer.positions, OUTCOMES[kind]
-        if kind == "ok":
+        consumer = self._consumers[process]
+        positions, outcome = consumer.positions, OUTCOMES[entry_type]
+        if entry_type == "ok":
             consumer.polls.append((began, spot))
             self._last[reader] = Sighting(spot, reader, "")
         for key, cells in polled_records(entry):
             runs = self._keys[key].runs
             if key in moved:
+                # A rebalance may move the position at any point, so each record is its own read.
                 runs += (
-                    ReadRun(reader, pages=[PolledPage(spot, [one], self._time, outcome)])
-                    for one in cells
+                    ReadRun(reader, pages=[PolledPage(spot, [cell], self._time, outcome)])
+                    for cell in cells
                 )
             else:
                 if key not in positions:
@@ -304,17 +327,18 @@ class JepsenHistory:
                 positions[key].run.pages.append(PolledPage(spot, cells, self._time, outcome))
             if key in positions:
                 positions[key].since = len(consumer.polls)
-        if moved or who in self._subscribed or kind != "ok":
-            self._forget_positions(who)
+        if moved or process in self._subscribed or entry_type != "ok":
+            self._forget_positions(process)
 
     def judge_collected(self, *, is_complete: bool) -> anomalies.HistoryVerdict:
         """Judge the entries so far, and return the verdict. Raises HistoryError."""
-        for line, began, asked in self._open.values():
+        # An operation that never ended has an unknown outcome.
+        for line, began, invocation in self._open.values():
             try:
-                if (name := term_text(asked["f"])) in TRANSACTIONS:
+                if (name := term_text(invocation["f"])) in TRANSACTIONS:
                     self._is_kafka = True
                     self._record_sends(
-                        Spot(line), began, asked, "info", sends_and_polls(asked, {}), None
+                        Spot(line), began, invocation, "info", sends_and_polls(invocation, {}), None
                     )
                 elif name not in KNOWN:
                     self._others.setdefault(name, line)
@@ -371,12 +395,12 @@ def is_operation(found: Object) -> bool:
     return found.keys() >= {"type", "process"} and ("f" in found or "value" in found)
 
 
-def sends_and_polls(asked: Operation, entry: Operation) -> list[Any]:
+def sends_and_polls(invocation: Operation, entry: Operation) -> list[Any]:
     """Return the sends and polls of an operation, each with its result if the answer has one.
 
     Raises ValueError if the answer is about other steps than the request.
     """
-    steps, answers = asked.get("value") or (), entry.get("value") or ()
+    steps, answers = invocation.get("value") or (), entry.get("value") or ()
     is_list = isinstance(answers, Sequence) and not isinstance(answers, str)
     if not is_list and term_text(entry["type"]) != "ok":
         return list(steps)  # the value is an error
@@ -406,11 +430,13 @@ def rebalanced_keys(entry: Operation) -> Iterator[str]:
 
 def polled_records(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
     """Yield each key for which an operation's polls got records, with (offset, value) pairs."""
-    for each in entry.get("value") or ():
-        if term_text(each[0]) == "poll" and len(each) > 1 and each[1]:
-            for key, pairs in each[1].items():
+    for step in entry.get("value") or ():
+        if term_text(step[0]) == "poll" and len(step) > 1 and step[1]:
+            for key, pairs in step[1].items():
                 if pairs:
-                    polled = [(require_integer(at), term_text(value)) for at, value in pairs]
+                    polled = [
+                        (require_integer(offset), term_text(value)) for offset, value in pairs
+                    ]
                     yield term_text(key), polled
 
 

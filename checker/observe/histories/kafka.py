@@ -2,6 +2,10 @@
 
 A producer logs a record only when its send ends. So no log has the sends that were in flight when a
 producer stopped, and only offsets show the order between the records of two producers.
+
+For example, a producer logs `producer_send_success` for the offsets 4, 5 and 6, and a consumer logs
+`record_data` for 4 and 6 with no rebalance in between. Then 5 is lost. This module collects the
+sends and the continuous reads (`ReadRun`) of each partition, and `offsets` checks them.
 """
 
 import re
@@ -60,9 +64,9 @@ def read_log_file(logs: "Logs", source: HistoryFile) -> None:
     tools: dict[str, ClientLogParser] = {}
     writers, skipped = Writers(), 0
     for number, line in source.lines():
-        found = list(events_in(source, number, line))
-        skipped += not found
-        for context, event in found:
+        events = list(events_in(source, number, line))
+        skipped += not events
+        for context, event in events:
             writer = writers.identify(context, number, is_start=event["name"] == "startup_complete")
             if writer not in tools:
                 tools[writer] = ClientLogParser(logs, source, writer)
@@ -73,14 +77,14 @@ def read_log_file(logs: "Logs", source: HistoryFile) -> None:
                 said = f"it is no event of Kafka's verifiable tools: {named}"
                 raise source.error_at(number, said) from None
         is_cut = not line.endswith(b"\n") and b"{" in line and not line.rstrip().endswith(b"}")
-        if is_cut and any(each.is_sending for each in tools.values()):
+        if is_cut and any(tool.is_sending for tool in tools.values()):
             said = f"{source.name} ends in the middle of line {number}"
             logs.verdict.unclear.append(f"{said}, which may acknowledge a record")
     if not tools:
         said = "has no event of Kafka's verifiable tools: give the output of the tool"
         raise HistoryError(f"{source.name} {said}")
-    for each in tools.values():
-        each.finish()
+    for tool in tools.values():
+        tool.finish()
     if skipped:
         logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
 
@@ -92,14 +96,14 @@ def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[s
     the file ends in the middle of it.
     """
     is_damaged, has_event = False, False
-    for found, context in split_line(line, lambda each: is_event(each) or is_record(each)):
-        if isinstance(found, str):
-            is_damaged |= bool(REMAINS.search(found))
-        elif is_event(found):
+    for content, context in split_line(line, lambda each: is_event(each) or is_record(each)):
+        if isinstance(content, str):
+            is_damaged |= bool(REMAINS.search(content))
+        elif is_event(content):
             has_event = True
-            yield context, found
+            yield context, content
         else:
-            said = f"it has a record, and {quote(found.get('name'))} is no event"
+            said = f"it has a record, and {quote(content.get('name'))} is no event"
             raise source.error_at(number, f"{said} of Kafka's verifiable tools")
     is_damaged |= not has_event and bool(NAMED.search(line.decode(errors="replace")))
     if is_damaged and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
@@ -107,15 +111,15 @@ def events_in(source: HistoryFile, number: int, line: bytes) -> Iterator[tuple[s
         raise source.error_at(number, f"{said}: give the output as the tool printed it")
 
 
-def is_event(found: Object) -> bool:
+def is_event(event: Object) -> bool:
     """Return whether a JSON object is an event of Kafka's verifiable clients, going by its name."""
-    name = found.get("name")
+    name = event.get("name")
     return isinstance(name, str) and (name in NAMES or name == SHARED)
 
 
-def is_record(found: Object) -> bool:
+def is_record(event: Object) -> bool:
     """Return whether an object has a topic and a value, and only fields that a record may have."""
-    return {"topic", "value"} <= found.keys() <= OF_RECORD
+    return {"topic", "value"} <= event.keys() <= OF_RECORD
 
 
 class ConsumerStop(NamedTuple):
@@ -176,9 +180,11 @@ class Logs:
         logs, verdict = [], self.verdict
         unclear: list[str] = []
         for partition in sorted(self.sent.keys() | self.runs.keys()):
-            name = f"{partition[0]}-{partition[1]}"
-            log = PartitionLog(name, self.sent[partition], self.runs[partition], topic=partition[0])
-            log.unlogged = not self.open_topics.isdisjoint((partition[0], None))
+            topic, number = partition
+            log = PartitionLog(
+                f"{topic}-{number}", self.sent[partition], self.runs[partition], topic=topic
+            )
+            log.unlogged = not self.open_topics.isdisjoint((topic, None))
             log.counted_alike = len(self.producers) > 1
             logs.append(log)
             if is_complete and partition in self.acknowledged:
@@ -190,7 +196,7 @@ class Logs:
                 f"{min(unclear)}{more}: if it had a group of its own, check it without the other"
                 " consumers; if not, leave out --complete"
             )
-        logs += (PartitionLog(topic, left) for topic, left in self.uncertain.items())
+        logs += (PartitionLog(topic, sends) for topic, sends in self.uncertain.items())
         offsets.judge_offsets(logs, verdict, self.consumers if is_complete else [])
         if is_complete:
             verdict.final_readings = verdict.finished_readings = 1
@@ -212,17 +218,17 @@ class Logs:
         """Assign each unacknowledged send to the partition where its record was read, if any."""
         if not any(self.uncertain.values()):
             return
-        known = {
-            (partition, each.offset) for partition, found in self.sent.items() for each in found
+        acknowledged = {
+            (partition, send.offset) for partition, sends in self.sent.items() for send in sends
         }
-        seen: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
+        unexplained: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
         for partition, runs in self.runs.items():
             for offset, value in (cell for run in runs for cell in run.received()):
-                if (partition, offset) not in known:
-                    seen[partition[0], value].add((partition, offset))
-        firsts = {
-            partition: min(each.offset or 0 for each in found)
-            for partition, found in self.sent.items()
+                if (partition, offset) not in acknowledged:
+                    unexplained[partition[0], value].add((partition, offset))
+        first_offsets = {
+            partition: min(send.offset or 0 for send in sends)
+            for partition, sends in self.sent.items()
         }
 
         def likelihood_key(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
@@ -231,18 +237,21 @@ class Logs:
             An offset below the first acknowledged one ranks lower, because its record may be from
             an earlier test.
             """
-            return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
+            partition, offset = place
+            return offset >= first_offsets.get(partition, NEVER), offset, partition
 
-        free = {record: sorted(places, key=likelihood_key) for record, places in seen.items()}
-        for topic, found in self.uncertain.items():
-            left = []
-            for each in found:
-                places = free.get((topic, each.value))
+        candidates = {
+            record: sorted(places, key=likelihood_key) for record, places in unexplained.items()
+        }
+        for topic, sends in self.uncertain.items():
+            unplaced = []
+            for send in sends:
+                places = candidates.get((topic, send.value))
                 if places:
-                    self.sent[places.pop()[0]].append(each)
+                    self.sent[places.pop()[0]].append(send)
                 else:
-                    left.append(each)
-            self.uncertain[topic] = left
+                    unplaced.append(send)
+            self.uncertain[topic] = unplaced
 
 
 def judge_stops(log: PartitionLog, stops: list[ConsumerStop], acknowledged: int) -> list[str]:
@@ -253,18 +262,21 @@ def judge_stops(log: PartitionLog, stops: list[ConsumerStop], acknowledged: int)
     `acknowledged` is the time of the partition's last acknowledgement.
     """
     runs = sorted(log.runs, key=lambda run: run.first_offset)
-    firsts = [run.first_offset for run in runs]
+    first_offsets = [run.first_offset for run in runs]
     delivered = sorted({offset for run in log.runs for offset, _ in run.received()})
     highest = max((each.offset for each in log.sent if each.offset is not None), default=-1)
     unclear = []
-    for run, spot, when, is_orderly in stops:
+    for run, spot, stop_time, is_orderly in stops:
         beyond = bisect_right(delivered, run.last_offset)
-        if when < acknowledged or beyond == len(delivered):
+        # A stop proves nothing if the producer was still sending, or if nobody read any further.
+        if stop_time < acknowledged or beyond == len(delivered):
             continue
+        # The reads that start above this one's start, and no higher than the first record it lacks.
         later = range(
-            bisect_right(firsts, run.first_offset), bisect_right(firsts, delivered[beyond])
+            bisect_right(first_offsets, run.first_offset),
+            bisect_right(first_offsets, delivered[beyond]),
         )
-        if any(runs[at].began >= run.began for at in later):
+        if any(runs[index].began >= run.began for index in later):
             continue  # another member of its group went on from there
         # If the others read before it did, only the clocks of two machines speak against that.
         if run.pages and is_orderly and run.last_offset < highest and not later:
@@ -298,7 +310,8 @@ class ClientLogParser:
         """The topics of the sends in the current session."""
         self._is_verbose = False
         self._counted = 0
-        self._hole: HistoryError | None = None
+        """The number of records that the consumer's summaries have counted."""
+        self._missing_lines_error: HistoryError | None = None
         """The error to raise if a summary event counts other records than the log shows."""
         self._is_consumer = False
         self.is_sending = False
@@ -311,29 +324,29 @@ class ClientLogParser:
         """Begin a new session, which is one run of the Kafka tool, by giving it a new number."""
         self._session = self._logs.sessions = self._logs.sessions + 1
 
-    def add_event(self, line: int, found: dict[str, Any]) -> None:
+    def add_event(self, line: int, event: dict[str, Any]) -> None:
         """Record one logged event. Raises AttributeError, KeyError, TypeError or HistoryError."""
-        name, self._line = found["name"], line
+        name, self._line = event["name"], line
         self._logs.verdict.events += 1
-        if name != "startup_complete" and type(found.get("timestamp")) is int:
-            self._time = found["timestamp"]
+        if name != "startup_complete" and type(event.get("timestamp")) is int:
+            self._time = event["timestamp"]
         self._is_consumer |= name in CONSUMER
         if name == SHARED:
             said = "it is the log of a share group, whose consumers are not guaranteed any order"
             raise self._source.error_at(line, said)
         if name in PRODUCER:
-            self._record_send(line, found)
+            self._record_send(line, event)
         elif name == "record_data":
-            self._record_delivery(line, found)
+            self._record_delivery(line, event)
         elif name == "records_consumed":
-            self._check_summary(line, found)
+            self._check_summary(line, event)
         elif name == "tool_data":
-            self._check_totals(line, found)
+            self._check_totals(line, event)
         elif name in {"partitions_assigned", "partitions_revoked"}:
-            moved = [partition_of(each) for each in found["partitions"]]
+            moved = [partition_of(each) for each in event["partitions"]]
             self._on_rebalance(moved, is_assigned=name == "partitions_assigned")
         elif name == "offsets_committed":
-            self._is_commit_refused = found.get("success") is False
+            self._is_commit_refused = event.get("success") is False
         elif name in {"startup_complete", "shutdown_complete"}:
             self._on_start_or_stop(line, is_end=name == "shutdown_complete")
 
@@ -345,8 +358,8 @@ class ClientLogParser:
                 f"{source.name} counts {self._counted:,} records and shows none of them: "
                 "run the VerifiableConsumer with --verbose"
             )
-        if self._hole is not None:
-            raise self._hole
+        if self._missing_lines_error is not None:
+            raise self._missing_lines_error
         if self._is_consumer:
             logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
         if self.is_sending:
@@ -394,83 +407,86 @@ class ClientLogParser:
         self._record_stops(is_orderly=is_end)
         self._unsummed.clear()
 
-    def _record_send(self, line: int, found: dict[str, Any]) -> None:
+    def _record_send(self, line: int, event: dict[str, Any]) -> None:
         """Record a finished send; after an error or with acks=0, it may or may not be stored."""
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
-        self._sends[found["name"]] += 1
-        self._topics.add(topic_of(found))
+        self._sends[event["name"]] += 1
+        self._topics.add(topic_of(event))
         logs.producers.add(self._session)
         sent = SentRecord(
-            PRODUCING, as_text(found["value"]), spot, clock=self._session, answered=spot
+            PRODUCING, as_text(event["value"]), spot, clock=self._session, answered=spot
         )
-        is_error = found["name"] == "producer_send_error"
-        if (
-            is_error or integer_field(found, "offset") < 0
-        ):  # with acks=0 nobody said that it is stored
-            logs.uncertain[topic_of(found)].append(sent)
+        is_error = event["name"] == "producer_send_error"
+        # With acks=0 the offset is negative: no broker has said that the record is stored.
+        if is_error or integer_field(event, "offset") < 0:
+            logs.uncertain[topic_of(event)].append(sent)
         else:
-            sent.outcome, sent.offset, sent.began, sent.ended = "ok", found["offset"], line, line
-            partition = partition_of(found)
+            sent.outcome, sent.offset = "ok", event["offset"]
+            sent.began = sent.ended = line
+            partition = partition_of(event)
             logs.sent[partition].append(sent)
             logs.acknowledged[partition] = max(self._time, logs.acknowledged.get(partition, 0))
         logs.verdict.calls["produce"][sent.outcome] += 1
 
-    def _check_totals(self, line: int, found: dict[str, Any]) -> None:
+    def _check_totals(self, line: int, event: dict[str, Any]) -> None:
         """Compare a producer's totals with its log. Raises HistoryError if lines are missing."""
-        acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
-        self._logs.producers.update(() if self._sends else [self._session])
+        acknowledged, successes = event.get("acked"), self._sends["producer_send_success"]
+        if not self._sends:
+            self._logs.producers.add(self._session)
         if type(acknowledged) is int and acknowledged > successes:
             said = f"it counts {acknowledged} acknowledged, and the lines before it show"
             raise self._source.error_at(line, f"{said} {successes}: lines are missing")
-        if type(found.get("sent")) is int and found["sent"] > self._sends.total():
+        if type(event.get("sent")) is int and event["sent"] > self._sends.total():
             self._note_unlogged()
 
-    def _record_delivery(self, line: int, found: dict[str, Any]) -> None:
+    def _record_delivery(self, line: int, event: dict[str, Any]) -> None:
         """Add a record that the consumer received to its current read of that partition."""
         self._is_verbose = True
-        partition, offset = partition_of(found), integer_field(found, "offset")
+        partition, offset = partition_of(event), integer_field(event, "offset")
         run = self._runs.get(partition)
         if run is None or not run.pages:
             run = self._runs[partition] = ReadRun(self._client, began=self._time)
             self._logs.runs[partition].append(run)
         spot = Spot(line, self._source.label)
-        run.pages.append(offsets.PolledPage(spot, [(offset, as_text(found["value"]))]))
+        run.pages.append(offsets.PolledPage(spot, [(offset, as_text(event["value"]))]))
         self._unsummed[partition] += 1
 
-    def _check_summary(self, line: int, found: dict[str, Any]) -> None:
+    def _check_summary(self, line: int, event: dict[str, Any]) -> None:
         """Count a `records_consumed` event; if lines are missing, keep an error to raise later."""
-        count = integer_field(found, "count")
+        count = integer_field(event, "count")
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1
         counts = []
-        for each in found.get("partitions", ()):
+        for each in event.get("partitions", ()):
             topic, number = partition = partition_of(each)
-            of = f" of {anomalies.shorten(topic)}-{number}"
-            counts.append((of, each.get("count"), self._unsummed[partition]))
-        for of, due, got in counts or [("", count, self._unsummed.total())]:
-            if type(due) is int and due != got and self._hole is None:
-                said = f"it counts {due} records{of}, and the lines before it show {got}"
-                self._hole = self._source.error_at(line, f"{said}: lines are missing")
+            where = f" of {anomalies.shorten(topic)}-{number}"
+            counts.append((where, each.get("count"), self._unsummed[partition]))
+        for where, declared, shown in counts or [("", count, self._unsummed.total())]:
+            if type(declared) is int and declared != shown and self._missing_lines_error is None:
+                said = f"it counts {declared} records{where}, and the lines before it show {shown}"
+                self._missing_lines_error = self._source.error_at(
+                    line, f"{said}: lines are missing"
+                )
         self._unsummed.clear()
 
 
-def topic_of(found: dict[str, Any]) -> str:
+def topic_of(event: dict[str, Any]) -> str:
     """Return the topic of an event. Raises TypeError if it is not a string."""
-    topic = found["topic"]
+    topic = event["topic"]
     if not isinstance(topic, str):
         raise TypeError(f"topic is {quote(topic)}, and not a string")
     return topic
 
 
-def partition_of(found: dict[str, Any]) -> Partition:
+def partition_of(event: dict[str, Any]) -> Partition:
     """Return the topic and the partition number of an event."""
-    return topic_of(found), integer_field(found, "partition")
+    return topic_of(event), integer_field(event, "partition")
 
 
-def integer_field(found: dict[str, Any], name: str) -> int:
+def integer_field(event: dict[str, Any], name: str) -> int:
     """Return an event's integer field. Raises KeyError if absent, TypeError if of another type."""
-    value = found[name]
+    value = event[name]
     if type(value) is not int:
         raise TypeError(f"{name} is {quote(value)}, and not an integer")
     return value

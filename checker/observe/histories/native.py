@@ -1,11 +1,17 @@
-"""The events of a client history, in the format malachi-history/1."""
+"""The events of a client history, in the format malachi-history/1.
+
+A history has one JSON object per line: a header, the events, and a footer that counts them. A call
+takes two lines with the same number. For example, `{"invoke": 1, "op": "produce", ...}` begins a
+call, and `{"ok": 1}` ends it. In place of `ok`, `fail` says that the call certainly had no effect,
+and `lost` that its outcome is unknown.
+"""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, ClassVar, Literal, cast, get_args
+from typing import Any, ClassVar, Literal, NamedTuple, cast, get_args
 
 from malachi_model.checker.model.calls.terms import as_text
 from malachi_model.checker.observe.histories.anomalies import HistoryClient, Outcome
@@ -17,6 +23,7 @@ UNKNOWN = "unknown"
 OUTCOMES = ("ok", "fail", "lost")
 KINDS = {"invoke", *OUTCOMES}
 WIDTH = 60
+"""The most characters of a value that an error message quotes."""
 
 
 Delivery = Literal["exactly-once", "at-least-once"]
@@ -148,13 +155,16 @@ def parse_events(
     lines: Iterator[tuple[int, Any]], name: str = "the history"
 ) -> Iterator[tuple[int, Event]]:
     """Parse numbered JSON values, and yield each event with its line. Raises HistoryError."""
-    calls, count, faults = Calls(), -1, 0
-    for number, found in lines:
+    calls = Calls()
+    count = -1  # the header does not count as an event
+    faults = 0
+    for number, line in lines:
         try:
-            event = parse_header(found) if count < 0 else parse_event(found, calls)
+            event = parse_header(line) if count < 0 else parse_event(line, calls)
         except HistoryError as error:
             raise HistoryError(f"{name}, line {number}: {error}") from None
         if isinstance(event, int):
+            # This is the footer's count, which may or may not include the notes on faults.
             if event not in {count, count - faults}:
                 said = f"its footer counts {quote(event)} events, and there are {count}"
                 raise Cutoff(f"{name} was cut off: {said}")
@@ -191,6 +201,14 @@ def parse_time(value: object, _name: str = "time") -> float | None:
     return value if abs(value) < 1 << 64 else None
 
 
+class OpenCall(NamedTuple):
+    """A call that has not ended, with the `client` and `process` fields of its first line."""
+
+    id: int
+    client: object
+    process: object
+
+
 class Calls:
     """Tracks the unfinished calls of a history, and pairs each result line with its call.
 
@@ -199,7 +217,7 @@ class Calls:
     """
 
     def __init__(self) -> None:
-        self._open: dict[int, list[tuple[int, object, object]]] = {}
+        self._open: dict[int, list[OpenCall]] = {}
         self._count = 0
         self._clients: dict[HistoryClient, HistoryClient] = {}
 
@@ -208,139 +226,139 @@ class Calls:
         client = HistoryClient(name, node)
         return self._clients.setdefault(client, client)
 
-    def open_call(self, found: dict[str, Any]) -> int:
+    def open_call(self, line: dict[str, Any]) -> int:
         """Register a call's start and return a new id. Raises HistoryError if already open."""
-        number = parse_count(found["invoke"], "invoke")
-        client, process = found.get("client"), found.get("process")
-        same = self._open.get(number)
-        if same is None:
-            same = self._open[number] = []
-        elif any(each[1:] == (client, process) for each in same):
+        number = parse_count(line["invoke"], "invoke")
+        client, process = line.get("client"), line.get("process")
+        same_number = self._open.get(number)
+        if same_number is None:
+            same_number = self._open[number] = []
+        elif any((each.client, each.process) == (client, process) for each in same_number):
             raise HistoryError(f"invoke {number} of {quote(client)} is there, and has not ended")
         self._count += 1
-        same.append((self._count, client, process))
+        same_number.append(OpenCall(self._count, client, process))
         return self._count
 
-    def close_call(self, outcome: str, found: dict[str, Any]) -> int:
+    def close_call(self, outcome: str, line: dict[str, Any]) -> int:
         """Find the open call that a line ends, close it, and return its id."""
-        number = parse_count(found[outcome], outcome)
-        same = self._open.get(number, [])
-        if len(same) == 1 and "client" not in found and "process" not in found:
-            return self._open.pop(number)[0][0]
-        of_client = (each for each in same if found.get("client", each[1]) == each[1])
-        own = [each for each in of_client if found.get("process", each[2]) == each[2]]
-        if not own:
+        number = parse_count(line[outcome], outcome)
+        same_number = self._open.get(number, [])
+        if len(same_number) == 1 and "client" not in line and "process" not in line:
+            return self._open.pop(number)[0].id
+        of_client = (each for each in same_number if line.get("client", each.client) == each.client)
+        matching = [each for each in of_client if line.get("process", each.process) == each.process]
+        if not matching:
             raise HistoryError(f"{outcome} {number} ends a call that is not open")
-        if len(own) > 1:
-            clients = " or ".join(quote(each[1]) for each in own)
+        if len(matching) > 1:
+            clients = " or ".join(quote(each.client) for each in matching)
             said = f"{outcome} {number} may end a call of {clients}"
             raise HistoryError(f"{said}: say `client` (or `process`) in it")
-        if len(same) > 1:
-            same.remove(own[0])
+        if len(same_number) > 1:
+            same_number.remove(matching[0])
         else:
             del self._open[number]
-        return own[0][0]
+        return matching[0].id
 
 
-def parse_event(found: object, calls: Calls) -> Event | int:
+def parse_event(line: object, calls: Calls) -> Event | int:
     """Parse a line into its event, updating the open `calls`. A footer gives its event count."""
-    if not isinstance(found, dict):
+    if not isinstance(line, dict):
         raise HistoryError("it is not an object")
-    if "footer" in found:
-        return parse_footer(found)
-    kinds = KINDS & found.keys()
-    if not kinds and is_fault_note(found):
-        return FaultNote(found)
+    if "footer" in line:
+        return parse_footer(line)
+    kinds = KINDS & line.keys()
+    if not kinds and is_fault_note(line):
+        return FaultNote(line)
     if len(kinds) != 1:
-        both = " and ".join(each for each in found if each in KINDS)
+        both = " and ".join(each for each in line if each in KINDS)
         said = f"has both {both}" if both else f"has none of invoke, {', '.join(OUTCOMES)}, footer"
-        named = f": it has {', '.join(map(quote, list(found)[:9]))}" if found and not kinds else ""
+        named = f": it has {', '.join(map(quote, list(line)[:9]))}" if line and not kinds else ""
         raise HistoryError(f"it {said}{named}")
     (kind,) = kinds
     if kind == "invoke":
-        return parse_invoke(found, calls)
-    return parse_outcome(cast("Outcome", kind), found, calls)
+        return parse_invoke(line, calls)
+    return parse_outcome(cast("Outcome", kind), line, calls)
 
 
-def parse_footer(found: dict[str, Any]) -> int:
+def parse_footer(line: dict[str, Any]) -> int:
     """Return the number of events that a history's footer declares."""
-    match found:
+    match line:
         case {"footer": {"events": int(count), **more}, **others} if not more and not others:
             return count
         case _:
             raise HistoryError('a footer is {"footer": {"events": COUNT}}')
 
 
-def is_fault_note(found: dict[str, Any]) -> bool:
+def is_fault_note(line: dict[str, Any]) -> bool:
     """Return whether a line that belongs to no call is a note, for example on a killed node.
 
     Returns False if the line looks like a mistyped start or end of a call.
     """
-    if "fault" in found:
+    if "fault" in line:
         return True
-    if not found or found.keys() & {"records", "cursor", "format"} or found.get("op") in [*INVOKED]:
+    if not line or line.keys() & {"records", "cursor", "format"} or line.get("op") in [*INVOKED]:
         return False
-    numbered = (name[:WIDTH].lower() for name, value in found.items() if type(value) is int)
+    numbered = (name[:WIDTH].lower() for name, value in line.items() if type(value) is int)
     return not any(get_close_matches(name, KINDS, cutoff=0.65) for name in numbered)
 
 
-def parse_invoke(found: dict[str, Any], calls: Calls) -> Invoked:
+def parse_invoke(line: dict[str, Any], calls: Calls) -> Invoked:
     """Parse an `invoke` line into its event, and register the call as open in `calls`."""
-    if "op" not in found:
-        raise HistoryError(missing_field_message("op", found))
-    op = found["op"]
+    if "op" not in line:
+        raise HistoryError(missing_field_message("op", line))
+    op = line["op"]
     if not isinstance(op, str) or op not in INVOKED:
         raise HistoryError(f"op is {quote(op)}, and not one of {', '.join(INVOKED)}")
-    make, needed, optional = INVOKED[op]
+    event_class, needed, optional = INVOKED[op]
     try:
-        name = parse_name(found["client"], "client")
-        given = [READERS[each](found[each], each) for each in needed]
+        name = parse_name(line["client"], "client")
+        values = [READERS[each](line[each], each) for each in needed]
     except KeyError as error:
-        raise HistoryError(missing_field_message(error.args[0], found)) from None
-    given += (
-        default if found.get(each) is None else READERS[each](found[each], each)
+        raise HistoryError(missing_field_message(error.args[0], line)) from None
+    values += (
+        default if line.get(each) is None else READERS[each](line[each], each)
         for each, default in optional.items()
     )
-    node = found.get("frontend")
-    if node is None and isinstance(found.get("node"), str | int):
-        node = found["node"]
+    node = line.get("frontend")
+    if node is None and isinstance(line.get("node"), str | int):
+        node = line["node"]
     client = calls.intern_client(name, None if node is None else parse_name(node, "frontend"))
-    return make(calls.open_call(found), client, *given)
+    return event_class(calls.open_call(line), client, *values)
 
 
-def missing_field_message(name: str, found: dict[str, Any]) -> str:
+def missing_field_message(name: str, line: dict[str, Any]) -> str:
     """Return the error message for a missing field; it also names the first unknown field."""
-    strange = next((each for each in found if each not in FIELDS), None)
+    strange = next((each for each in line if each not in FIELDS), None)
     return f"{name} is missing" + ("" if strange is None else f", and {quote(strange)} is unknown")
 
 
-def parse_outcome(outcome: Outcome, found: dict[str, Any], calls: Calls) -> CallOutcome:
+def parse_outcome(outcome: Outcome, line: dict[str, Any], calls: Calls) -> CallOutcome:
     """Parse an `ok`, `fail` or `lost` line into its event, and close the call in `calls`."""
-    number = calls.close_call(outcome, found)
-    if outcome != "ok" or len(found) == 1:
+    number = calls.close_call(outcome, line)
+    if outcome != "ok" or len(line) == 1:
         return CallOutcome(outcome, number)
-    got = () if found.get("records") is None else parse_records(found["records"], "records")
-    to = found.get("cursor")
-    skipped = 0 if found.get("skipped") is None else found["skipped"]
+    records = () if line.get("records") is None else parse_records(line["records"], "records")
+    raw_cursor = line.get("cursor")
+    skipped = 0 if line.get("skipped") is None else line["skipped"]
     if skipped == UNKNOWN:
         skipped = float("inf")
     elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
         raise HistoryError(f"skipped is {quote(skipped)}, and neither a count nor {UNKNOWN!r}")
-    cursor = None if to is None else parse_cursor(to, "cursor")
-    return CallOutcome(outcome, number, got, cursor, skipped, parse_time(found.get("time")))
+    cursor = None if raw_cursor is None else parse_cursor(raw_cursor, "cursor")
+    return CallOutcome(outcome, number, records, cursor, skipped, parse_time(line.get("time")))
 
 
 def parse_records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
     """Parse a list of records into pairs of key and value."""
     if not isinstance(value, list):
         raise HistoryError(f"{name} is {quote(value)}, and not a list")
-    made = []
-    for each in value:
-        if not isinstance(each, dict) or "value" not in each:
-            raise HistoryError(f"a record is {quote(each)}, and has no value")
-        key = each.get("key")
-        made.append((None if key is None else as_text(key), as_text(each["value"])))
-    return tuple(made)
+    records = []
+    for record in value:
+        if not isinstance(record, dict) or "value" not in record:
+            raise HistoryError(f"a record is {quote(record)}, and has no value")
+        key = record.get("key")
+        records.append((None if key is None else as_text(key), as_text(record["value"])))
+    return tuple(records)
 
 
 def parse_count(value: object, name: str) -> int:
@@ -372,13 +390,14 @@ def parse_cursor(value: object, name: str) -> str:
     if any(type(each) is not int for each in numbers):
         said = "a cursor is a string, an integer or a list of integers"
         raise HistoryError(f"{name} is {quote(value)}: {said}")
+    # 0 and a list of zeros, such as [0, 0], are the beginning too.
     return str(value) if any(numbers) or not numbers else START
 
 
 def quote(value: object) -> str:
     """Format a value as JSON for an error message, truncated if it is long."""
-    said = json.dumps(value, ensure_ascii=False)
-    return said if len(said) <= WIDTH else said[: WIDTH - 3] + "..."
+    text = json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
 
 
 POSITION = ("group", "topic", "stream")

@@ -1,4 +1,9 @@
-"""Writes what the clients of the target protocol saw as a history, for the judge of histories."""
+"""Writes what the clients of the target protocol saw as a history, for the judge of histories.
+
+An `Ask` becomes an `invoke` line, and its `Response` an `ok`, `fail` or `lost` line. One request
+may become several calls: a batch that is split over two ranges can succeed in one, and fail in the
+other.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
@@ -41,6 +46,8 @@ def history_of(
 
 
 class _Writer:
+    """Converts the requests and responses of one run to the lines of a history."""
+
     def __init__(
         self,
         events: list[Ask | Response],
@@ -63,6 +70,7 @@ class _Writer:
         """The highest position that each group has tried to commit in each range."""
 
     def lines(self) -> Iterator[Line]:
+        """Yield a line for the start and for the end of each call, in the order of the events."""
         for event in self.events:
             if isinstance(event, Ask):
                 results: dict[int, Result | None] = {}
@@ -77,7 +85,7 @@ class _Writer:
                 ask, results = self.open.pop(event.request)
                 for number, result in results.items():
                     assert result is not None
-                    yield self._end(number, ask, result)
+                    yield self._result_line(number, ask, result)
 
     def _calls(self, client: Address, operation: Operation, result: Result | None) -> list[Line]:
         """Return the calls of a history that an operation stands for: none for an operator's."""
@@ -87,37 +95,44 @@ class _Writer:
                 roots = sorted(root for root in self.roots if root.topic == name)
                 if isinstance(result, Placement):
                     roots = [self.root_of(result.range_id)]
-                sent = [_record(each) for each in records]
-                return [{"op": "produce", "topic": _name(root), "records": sent} for root in roots]
+                sent = [_record_json(each) for each in records]
+                return [
+                    {"op": "produce", "topic": _topic_name(root), "records": sent} for root in roots
+                ]
             case Consume(range_id, cursor):
                 is_final = client in self.final_readers
-                asked = {"from": _cursor(cursor), "final": is_final}
-                return [{"op": "consume", **self._stream(range_id), **asked}]
+                asked = {"from": _cursor_json(cursor), "final": is_final}
+                return [{"op": "consume", **self._stream_fields(range_id), **asked}]
             case Commit(group, range_id, cursor):
                 key = (group, range_id)
                 if not is_refused(result):
                     self.highest[key] = max(cursor, self.highest.get(key, cursor))
-                asked = {"group": group, "cursor": _cursor(cursor)}
-                return [{"op": "commit", **self._stream(range_id), **asked}]
+                asked = {"group": group, "cursor": _cursor_json(cursor)}
+                return [{"op": "commit", **self._stream_fields(range_id), **asked}]
             case GetCommitted(group, range_id):
-                return [{"op": "committed", **self._stream(range_id), "group": group}]
+                return [{"op": "committed", **self._stream_fields(range_id), "group": group}]
             case _:
                 return []
 
-    def _stream(self, range_id: RangeId) -> Line:
-        return {"topic": _name(self.root_of(range_id)), "stream": range_name(range_id)}
+    def _stream_fields(self, range_id: RangeId) -> Line:
+        """Return the fields that name a range's topic and stream in a history."""
+        return {"topic": _topic_name(self.root_of(range_id)), "stream": range_name(range_id)}
 
-    def _end(self, number: int, ask: Ask, result: Result) -> Line:
+    def _result_line(self, number: int, ask: Ask, result: Result) -> Line:
+        """Return the line that ends the call with this number."""
         operation = ask.operation
         match result:
             case Refusal():
                 return {"fail" if result.is_definite else "lost": number}
             case Page(records, cursor, skips):
                 skipped = sum(skip.offsets or 0 for skip in skips)
-                page = {"records": [_record(each) for each in records], "cursor": _cursor(cursor)}
+                page = {
+                    "records": [_record_json(each) for each in records],
+                    "cursor": _cursor_json(cursor),
+                }
                 return {"ok": number, **page, "skipped": skipped}
             case Committed(cursor):
-                return {"ok": number, "cursor": None if cursor is None else _cursor(cursor)}
+                return {"ok": number, "cursor": None if cursor is None else _cursor_json(cursor)}
             case _ if isinstance(operation, Commit):
                 # A commit below another one is confirmed too, but need not become the position.
                 is_highest = operation.cursor == self.highest[operation.group, operation.range_id]
@@ -142,14 +157,15 @@ def _parts(
         yield operation, result
 
 
-def _name(root: RangeId) -> str:
+def _topic_name(root: RangeId) -> str:
+    """Name a topic by its first range, so that a topic that is created again gets a new name."""
     return root.topic if root.seq == 0 else f"{root.topic} (from r{root.seq})"
 
 
-def _record(record: Record) -> Line:
+def _record_json(record: Record) -> Line:
     key = None if record.key is None else record.key.decode("latin-1")
     return {"key": key, "value": record.value.decode("latin-1")}
 
 
-def _cursor(cursor: ConsumeCursor) -> str | list[int]:
+def _cursor_json(cursor: ConsumeCursor) -> str | list[int]:
     return list(cursor) if isinstance(cursor, Cursor) else cursor

@@ -2,6 +2,11 @@
 
 A partition has one order, and an offset with a value identifies a record in it. So equal values at
 different offsets are different records.
+
+Each delivered (offset, value) pair, a *cell*, is first matched with the send that stored it. Each
+continuous read must then get the known records between its first and last offset once, and in
+order. For example, if 4, 5 and 6 are acknowledged, the read "4 6" shows a loss, "4 5 5 6" a
+duplicate, and "4 6 5" a reordering. A record that no send explains is a *phantom*.
 """
 
 from bisect import bisect_left, bisect_right
@@ -88,12 +93,17 @@ class ReadRun:
 
         It is -1 for a read from the beginning, and `NEVER` for any other read without pages.
         """
-        return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
+        if self.is_from_start:
+            return -1
+        if not self.pages:
+            return NEVER
+        offset, _ = self.pages[0].cells[0]
+        return offset
 
     @property
     def last_offset(self) -> int:
         """The highest offset that the reader received in this read, or -1 if there is none."""
-        return max((at for at, _ in self.received()), default=-1)
+        return max((offset for offset, _ in self.received()), default=-1)
 
     def received(self) -> Iterator[Cell]:
         """Yield the offset and value of each record that the reader received in this read."""
@@ -212,19 +222,22 @@ class PartitionJudge:
 
         The send that most likely stored the value comes last.
         """
-        for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
-            if each.outcome == "ok" and each.offset is not None:
-                self._records.append(PartitionRecord(each.offset, each.value, each, due=0))
-                self._cells.setdefault((each.offset, each.value), self._records[-1])
+        for send in sorted(log.sent, key=lambda send: ("fail", "lost", "ok").index(send.outcome)):
+            if send.outcome == "ok" and send.offset is not None:
+                self._records.append(PartitionRecord(send.offset, send.value, send, due=0))
+                self._cells.setdefault((send.offset, send.value), self._records[-1])
             else:
-                self._unplaced[each.value].append(each)
+                self._unplaced[send.value].append(send)
         self.earlier: list[Cell] = []
         """The records that may be from an earlier test."""
-        self._strangers: list[PartitionRecord] = []
+        self._unexplained: list[PartitionRecord] = []
+        """The delivered records that match no send, or only a refused one."""
         self._disputed: set[PartitionRecord] = set()
+        """The unacknowledged records that one read to the end received, and another did not."""
         self._match_sends()
         placed = (each for each in self._records if each.offset is not None)
         self._ordered = sorted(placed, key=offset_of)
+        """The records whose offset is known, sorted by it."""
 
     def _deliveries(self) -> Iterator[tuple[ReadRun, PolledPage, Cell]]:
         """Yield each delivered record with its read and its page."""
@@ -235,16 +248,17 @@ class PartitionJudge:
 
     def _match_sends(self) -> None:
         """Match each delivered (offset, value) to its send, and set each record's times."""
-        first = min((at for at, _ in self._cells), default=NEVER)
-        others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
-        below = [cell for cell in others if cell[0] < first]
+        first_acknowledged = min((at for at, _ in self._cells), default=NEVER)
+        unmatched = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
+        # Records below the first acknowledged offset may be left over from an earlier test.
+        below = [cell for cell in unmatched if cell[0] < first_acknowledged]
         if self._log.topic is not None and not self._may_be_unplaced_sends(below):
-            self.earlier, others = below, others[len(below) :]
+            self.earlier, unmatched = below, unmatched[len(below) :]
             self._cells |= {cell: PartitionRecord(*cell, None) for cell in below}
         for record in self._records:
             assert record.sent
             record.began, record.stored = record.sent.began, record.sent.ended
-        self._match_unplaced(others)
+        self._match_unplaced(unmatched)
         for run, page, cell in self._deliveries():
             record = self._cells[cell]
             record.is_received |= page.outcome == "ok"
@@ -266,12 +280,16 @@ class PartitionJudge:
             sent = attempts.pop() if attempts else None
             record = self._cells[offset, value] = PartitionRecord(offset, value, sent)
             if sent is None or sent.outcome == "fail":
-                self._strangers.append(record)
+                self._unexplained.append(record)
                 continue
             self._records.append(record)
-            record.began, record.is_certain = begins[value].pop(), value not in repeated
+            # If a value was sent several times, nothing tells which send stored which offset. So
+            # assume the earliest possible start, and no time of acknowledgement.
+            record.began = begins[value].pop()
+            record.is_certain = value not in repeated
             record.stored = sent.ended if record.is_certain else NEVER
             record.due = 0 if sent.outcome == "ok" else NEVER
+        # An acknowledged send that nobody received is a record too, at an unknown offset.
         for attempts in self._unplaced.values():
             acknowledged = (each for each in attempts if each.outcome == "ok")
             self._records += (
@@ -290,39 +308,49 @@ class PartitionJudge:
         for run in self._log.runs:
             self._judge_run(run)
         self._judge_shared_offsets()
-        for record in self._records if everybody else ():
-            is_missing = record.is_acknowledged and not record.may_be_received
-            if is_missing and not self._found.has("lost", record):
-                self._effort.spend(len(everybody))
-                for each in everybody:
-                    how = f"is missing where {each.reader} stops, and no other reader got it"
-                    self._report("lost", record, each._replace(stream=self._log.name), how)
+        if everybody:
+            self._report_unreceived(everybody)
         self._judge_times()
         self._judge_unexplained()
 
+    def _report_unreceived(self, last_lines: list[Sighting]) -> None:
+        """Report each acknowledged record that no reader got as lost, where each reader stops."""
+        for record in self._records:
+            is_missing = record.is_acknowledged and not record.may_be_received
+            if is_missing and not self._found.has("lost", record):
+                self._effort.spend(len(last_lines))
+                for stop in last_lines:
+                    how = f"is missing where {stop.reader} stops, and no other reader got it"
+                    self._report("lost", record, stop._replace(stream=self._log.name), how)
+
     def _judge_run(self, run: ReadRun) -> None:
         """Check that a continuous read gets every record between its offsets once, and in order."""
-        got: dict[PartitionRecord, Spot] = {}
+        received: dict[PartitionRecord, Spot] = {}
         at_offset: dict[int, PartitionRecord] = {}
-        steps: list[tuple[int, Spot]] = []
+        advances: list[tuple[int, Spot]] = []
         """Each new highest offset of this read, with the input line that shows it."""
         for page in run.pages:
             for cell in page.cells:
                 offset, record = cell[0], self._cells[cell]
-                is_ahead = not steps or offset > steps[-1][0]
+                is_ahead = not advances or offset > advances[-1][0]
                 if is_ahead:
-                    steps.append((offset, page.spot))
+                    advances.append((offset, page.spot))
                 else:
-                    self._report_backwards(run, page, record, got, at_offset.get(offset), steps[-1])
-                got.setdefault(record, page.spot)
+                    self._report_backwards(
+                        run, page, record, received, at_offset.get(offset), advances[-1]
+                    )
+                received.setdefault(record, page.spot)
                 at_offset[offset] = record
-        last = steps[-1][0] if steps else -1
+        # Each known record within the read's offsets is lost if the read passed over it.
+        last = advances[-1][0] if advances else -1
         start = bisect_left(self._ordered, run.first_offset, key=offset_of)
         stop = bisect_right(self._ordered, last, key=offset_of)
         self._effort.spend(max(stop - start, 0))
         for record in self._ordered[start:stop]:
-            if record not in got:
-                offset, spot = steps[bisect_left(steps, offset_of(record), key=lambda at: at[0])]
+            if record not in received:
+                offset, spot = advances[
+                    bisect_left(advances, offset_of(record), key=lambda at: at[0])
+                ]
                 what = "another record there" if offset == record.offset else f"offset {offset}"
                 self._report_lost(record, run, spot, f"is given {what}")
         if run.end is not None:
@@ -338,15 +366,15 @@ class PartitionJudge:
         highest: tuple[int, Spot],
     ) -> None:
         """Report the duplicate, loss or reordering shown by an offset that does not advance."""
-        seen = self._sighting(run, page.spot)
+        sighting = self._sighting(run, page.spot)
         if record in got:
             how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"
-            self._report("duplicated", record, seen, how, got[record])
+            self._report("duplicated", record, sighting, how, got[record])
         elif replaced is not None:
             self._report_lost(replaced, run, page.spot, "is given another record there")
         else:
             how = f"is delivered to {run.reader} after offset {highest[0]}"
-            self._report("reordered", record, seen, how, highest[1])
+            self._report("reordered", record, sighting, how, highest[1])
 
     def _judge_end(self, run: ReadRun, end: Spot, beyond: list[PartitionRecord]) -> None:
         """Report stored records beyond a read's end as lost; count uncertain ones as unread.
@@ -355,6 +383,7 @@ class PartitionJudge:
         not cover the whole partition.
         """
         self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
+        # The records without an offset are at the end of `_records`.
         for record in (*beyond, *self._records[len(self._ordered) :]):
             if record.due < run.ended:
                 self._report_lost(record, run, end, "reaches the end")
@@ -378,13 +407,14 @@ class PartitionJudge:
         latest: dict[int, PartitionRecord] = {}
         """For each clock, the record that was sent last among those at lower offsets."""
         batches: dict[Spot, tuple[int, PartitionRecord]] = {}
+        """For each operation, the highest index in its batch so far, with that record."""
         for record in self._ordered:
             sent = record.sent
             assert sent
             if record.delivered < record.began:
-                seen = self._first_sighting(record)
-                how = f"is delivered to {seen.reader} before it was sent"
-                self._report("phantom", record, seen, how)
+                sighting = self._first_sighting(record)
+                how = f"is delivered to {sighting.reader} before it was sent"
+                self._report("phantom", record, sighting, how)
                 continue
             if self._found.has("lost", record):
                 continue
@@ -392,6 +422,7 @@ class PartitionJudge:
             is_late = min(record.stored, record.delivered) < other.began
             if record.began > other.began:
                 latest[sent.clock] = record
+            # The records of one batch share their times, so their indices give their order.
             if record.is_certain:
                 index, ahead = batches.get(sent.spot, (0, record))
                 if sent.index >= index:
@@ -410,49 +441,61 @@ class PartitionJudge:
 
     def _judge_unexplained(self) -> None:
         """Report phantoms and duplicates, unless a loss or an unlogged send may explain them."""
+        if not self._unexplained:
+            return
         log = self._log
-        namesakes: defaultdict[str, list[PartitionRecord]] = defaultdict(list)
-        for record in self._records if self._strangers else ():
-            namesakes[record.value].append(record)
-        strangers = set(self._strangers)
-        values: defaultdict[tuple[HistoryClient, str], set[int]] = defaultdict(set)
-        for run, _, (offset, value) in self._deliveries() if strangers else ():
-            values[run.reader, value].add(offset)
-        for run, page, cell in self._deliveries() if strangers else ():
-            record, others = self._cells[cell], namesakes.get(cell[1], [])
-            if record not in strangers or (log.unlogged and (log.counted_alike or not others)):
+        records_by_value: defaultdict[str, list[PartitionRecord]] = defaultdict(list)
+        for record in self._records:
+            records_by_value[record.value].append(record)
+        unexplained = set(self._unexplained)
+        offsets_read: defaultdict[tuple[HistoryClient, str], set[int]] = defaultdict(set)
+        for run, _, (offset, value) in self._deliveries():
+            offsets_read[run.reader, value].add(offset)
+        for run, page, cell in self._deliveries():
+            record, same_value = self._cells[cell], records_by_value.get(cell[1], [])
+            if record not in unexplained or (
+                log.unlogged and (log.counted_alike or not same_value)
+            ):
                 continue
-            self._effort.spend(len(others))
-            seen, how = self._sighting(run, page.spot), f"is delivered to {run.reader}, and "
-            own = [each for each in others if each.offset in values[run.reader, record.value]]
-            lost = any(self._found.has("lost", each) for each in others)
+            self._effort.spend(len(same_value))
+            sighting = self._sighting(run, page.spot)
+            how = f"is delivered to {run.reader}, and "
+            also_read = [
+                each for each in same_value if each.offset in offsets_read[run.reader, record.value]
+            ]
+            lost = any(self._found.has("lost", each) for each in same_value)
             if record.sent is not None:
-                self._report("phantom", record, seen, how + "its send was refused for certain")
-            elif own or (not lost and any(each.seen for each in others)):
-                other = (own or [each for each in others if each.seen])[0]
+                self._report("phantom", record, sighting, how + "its send was refused for certain")
+            elif also_read or (not lost and any(each.seen for each in same_value)):
+                other = (also_read or [each for each in same_value if each.seen])[0]
                 self._report(
-                    "duplicated", record, seen, how + f"is a copy of {self._affected_record(other)}"
+                    "duplicated",
+                    record,
+                    sighting,
+                    how + f"is a copy of {self._affected_record(other)}",
                 )
             elif not lost:
-                self._report("phantom", record, seen, how + "nobody had sent it at that offset")
+                self._report("phantom", record, sighting, how + "nobody had sent it at that offset")
 
     def count_records(self, verdict: HistoryVerdict) -> None:
         """Add this partition's counts of judged and unjudged records to the verdict."""
-        for each in self._records:
-            verdict.acknowledged += each.is_acknowledged
-            verdict.confirmed += each.is_acknowledged and each.is_received
-            is_open = (each.is_acknowledged and not each.is_received) or each in self._disputed
-            verdict.unread += is_open and not self._found.has("lost", each)
+        for record in self._records:
+            verdict.acknowledged += record.is_acknowledged
+            verdict.confirmed += record.is_acknowledged and record.is_received
+            is_undecided = (
+                record.is_acknowledged and not record.is_received
+            ) or record in self._disputed
+            verdict.unread += is_undecided and not self._found.has("lost", record)
 
     def _report_lost(self, record: PartitionRecord, run: ReadRun, spot: Spot, where: str) -> None:
         """Report a record as lost; `where` says what the reader did instead of getting it."""
         self._effort.spend(Effort.KEPT)
-        how, seen = f"is missing where {run.reader} {where}", record.seen
-        if seen is None:
+        how, first = f"is missing where {run.reader} {where}", record.seen
+        if first is None:
             self._report("lost", record, self._sighting(run, spot), how)
         else:
-            how += f"; it was {'delivered' if record.is_received else 'polled'} on {seen.spot}"
-            self._report("lost", record, self._sighting(run, spot), how, seen.spot)
+            how += f"; it was {'delivered' if record.is_received else 'polled'} on {first.spot}"
+            self._report("lost", record, self._sighting(run, spot), how, first.spot)
 
     def _sighting(self, run: ReadRun, spot: Spot) -> Sighting:
         """Return a `Sighting` that names an input line, the reader of `run` and this partition."""
@@ -465,10 +508,10 @@ class PartitionJudge:
         return AffectedRecord(self._log.name, None, record.value, sends, record.offset)
 
     def _report(
-        self, kind: Kind, record: PartitionRecord, seen: Sighting, how: str, *related: Spot
+        self, kind: Kind, record: PartitionRecord, sighting: Sighting, how: str, *related: Spot
     ) -> None:
         """Report an anomaly of a record; `how` describes it and cites the lines `related`."""
-        self._found.add(kind, record, self._affected_record(record), seen, how, *related)
+        self._found.add(kind, record, self._affected_record(record), sighting, how, *related)
 
 
 def offset_of(record: PartitionRecord) -> int:

@@ -2,6 +2,10 @@
 
 Topic, key and value identify a record. A client that sends it again makes another attempt, and each
 attempt may store one copy. A time is a line number.
+
+For example, a send of "a" times out, and its retry is acknowledged on line 9. The log may now hold
+one or two copies of "a". The first is *due* from line 9 on: a read to the end must have it. A
+second copy is allowed, and a third would be a duplicate.
 """
 
 from bisect import bisect_left
@@ -14,6 +18,7 @@ from malachi_model.checker.observe.histories.native import Produce, Promise
 SENDS = 10
 """The most attempts to produce a record that the report of an anomaly lists."""
 Name = tuple[str, str | None, str]
+"""A record's topic, key and value."""
 
 
 @dataclass(slots=True, eq=False)
@@ -131,10 +136,10 @@ class Ledger:
         """Return whether a record has no key and the header lets such records go to any stream."""
         return name[1] is None and self._promise.without_key == "spread"
 
-    def begin_produce(self, line: int, asked: Produce) -> Attempt:
+    def begin_produce(self, line: int, call: Produce) -> Attempt:
         """Add a produce call and its records; return its `Attempt`, whose outcome is set later."""
-        records = [self.intern_record(asked.topic, key, value) for key, value in asked.records]
-        attempt = Attempt(asked.client, line, records)
+        records = [self.intern_record(call.topic, key, value) for key, value in call.records]
+        attempt = Attempt(call.client, line, records)
         for record in records:
             if isinstance(record.attempts, list):
                 record.attempts.append(attempt)
@@ -180,14 +185,17 @@ class Ledger:
         answers = sorted(
             (each.ended, each.begun) for each in record.attempts if each.outcome == "ok"
         )
-        count = latest = 0
+        proven = latest_begin = 0
         for number, (ended, begun) in enumerate(answers[: len(copies)]):
             copies[number].is_acknowledged = True
-            before, count = count, max(count, number + 1)
-            if begun >= latest:
-                seen = bisect_left(copies, float(begun), key=lambda each: each.delivered)
-                count, latest = max(before, seen) + 1, begun
-            for copy in copies[before:count]:
+            proven_before = proven
+            proven = max(proven, number + 1)
+            if begun >= latest_begin:
+                delivered_before = bisect_left(
+                    copies, float(begun), key=lambda each: each.delivered
+                )
+                proven, latest_begin = max(proven_before, delivered_before) + 1, begun
+            for copy in copies[proven_before:proven]:
                 copy.due = min(copy.due, ended)
 
 

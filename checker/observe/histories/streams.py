@@ -3,6 +3,13 @@
 A reading is one reader's chain of pages, linked by cursors. A first pass over all readings collects
 what they show of each record. A second pass judges them. So no reading is trusted more than
 another, and their order does not change the verdict.
+
+For example, "a" is acknowledged before "b" is sent with the same key. A reader that gets "b" first
+is *missing* "a". If "a" comes later, it was reordered, and if it never comes, it was lost. Where
+the sends do not prove the order, another reader that got "a" before "b" is a *witness* to it.
+
+Times are line numbers of the history. Each attempt to send a record may store one *copy* of it. A
+*gap* is a place where a reader may rightly lack records, such as a reported skip.
 """
 
 from bisect import bisect_left
@@ -50,6 +57,7 @@ class StreamJudge:
         self._blamed: set[records.KeyQueue] = set()
         """The record keys for which an anomaly has already been reported."""
         self._earlier: set[HistoryRecord] = set()
+        """The delivered records that were in the topic before the history began."""
         self._advice: dict[str, None] = {}
 
     def judge(self, streams: Sequence[cursor_chains.PageStream]) -> None:
@@ -87,7 +95,7 @@ class StreamJudge:
             copy = reading.match_copy(record, page)
             if copy is None:
                 continue
-            got = reading.add_delivery(copy, page)
+            delivery = reading.add_delivery(copy, page)
             known[record] = None
             copy.delivered = min(copy.delivered, page.line)
             copy.last_asked = max(copy.last_asked, page.began)
@@ -96,14 +104,18 @@ class StreamJudge:
             if page.stream.disputes:
                 self._copies[page].append(copy)
             # After a gap nobody knows which copy of a repeated record this is.
-            if got.previous is not None and is_ordered and (copy.is_single or not reading.gaps):
-                self._note_order(copy, got.previous)
+            if (
+                delivery.previous is not None
+                and is_ordered
+                and (copy.is_single or not reading.gaps)
+            ):
+                self._note_order(copy, delivery.previous)
             if not reading.gaps:
                 first = self._next.setdefault(
-                    record.queue if got.previous is None else got.previous.copy, got
+                    record.queue if delivery.previous is None else delivery.previous.copy, delivery
                 )
                 if first.copy is not copy:
-                    self._forks.append((first, got))
+                    self._forks.append((first, delivery))
 
     def _note_order(self, copy: RecordCopy, previous: cursor_chains.DeliveredCopy) -> None:
         """Note that a reader got `copy` right after `previous`, among the records of one key."""
@@ -139,6 +151,7 @@ class StreamJudge:
                 self._report_duplicate(record, page, first.page if first else page)
             return
         is_sent = bool(record.attempts) and record.attempts[0].begun < page.line
+        # A record from before the history can only come before the other records of its key.
         if not is_sent and record.queue not in self._reading.last:
             if self._promise.topics == "used":
                 self._earlier.add(record)
@@ -155,6 +168,7 @@ class StreamJudge:
         """
         begun = attrgetter("begun")
         for record, count in Counter(page.records).items():
+            # The bisection counts the sends that began before the page was returned.
             if count > 1 and 0 < bisect_left(record.copies, page.line, key=begun) < count:
                 self._report_duplicate(record, page, page)
 
@@ -164,8 +178,9 @@ class StreamJudge:
         if first is page:
             self._report_anomaly("duplicated", record, page, how)
             return
-        whom = "" if first.reader.name == page.reader.name else f" to {first.reader}"
-        whom += whom and ", whose cursor this reading continues,"
+        whom = ""
+        if first.reader.name != page.reader.name:
+            whom = f" to {first.reader}, whose cursor this reading continues,"
         how += f": first{whom} on line {first.line}"
         self._report_anomaly("duplicated", record, page, how, first.line)
         self._suggest("a reader may be given again what it had", '"delivery": "at-least-once"')
@@ -180,19 +195,21 @@ class StreamJudge:
             passed.came = True
         stored = copy.record.queue.stored
         since = 0 if last is None else last.latest.begun
-        # Many short readings would each list all that is before their beginning.
-        free = max(reading.gaps.get(Excuse.OUTSIDE, 0), reading.gaps.get(Excuse.UNCOUNTED, 0))
-        is_after_gap = free == page.line and (last is None or last.at < reading.gapless)
+        # Right after a gap of unknown size, all earlier records are excused. Listing them would be
+        # slow if there are many short readings.
+        gap_line = max(reading.gaps.get(Excuse.OUTSIDE, 0), reading.gaps.get(Excuse.UNCOUNTED, 0))
+        is_after_gap = gap_line == page.line and (last is None or last.at < reading.gapless)
         if is_after_gap:
             return
         if copy.begun > since:
-            for at in range(
-                bisect_left(stored, float(since), key=attrgetter("stored")), len(stored)
-            ):
-                if stored[at].stored >= copy.begun:
+            # Whatever was stored before this record was sent must have come first. The records
+            # stored before `since` were checked at an earlier delivery.
+            start = bisect_left(stored, float(since), key=attrgetter("stored"))
+            for index in range(start, len(stored)):
+                if stored[index].stored >= copy.begun:
                     break
-                if stored[at] not in reading.got and stored[at] not in reading.missing:
-                    self._ends.note_missing(Missing(stored[at], page, copy))
+                if stored[index] not in reading.got and stored[index] not in reading.missing:
+                    self._ends.note_missing(Missing(stored[index], page, copy))
         if copy.previous is not None or copy in reading.followed:
             for each in self._skipped_before(copy, page):
                 self._ends.note_missing(each)
@@ -203,24 +220,24 @@ class StreamJudge:
         They precede it in the same produce call, or in what another reader received.
         """
         got, missing, searched = self._reading.got, self._reading.missing, self._reading.passed
-        found = []
+        skipped = []
         other = copy.previous
         while other is not None and other not in got and other not in missing:
-            found.append(Missing(other, page, copy))
+            skipped.append(Missing(other, page, copy))
             other = other.previous
-        yield from reversed(found)
+        yield from reversed(skipped)
         for first in self._reading.followed.get(copy, ()):
-            found = []
-            each: cursor_chains.DeliveredCopy | None = first
-            while each is not None and each.copy not in got and each not in searched:
-                if copy.precedes(each.copy):
+            skipped = []
+            delivery: cursor_chains.DeliveredCopy | None = first
+            while delivery is not None and delivery.copy not in got and delivery not in searched:
+                if copy.precedes(delivery.copy):
                     break  # it is the witness that has the wrong order
                 self._effort.spend()
-                searched[each] = None
-                if each.copy not in missing:
-                    found.append(Missing(each.copy, page, copy, each.page))
-                each = each.previous
-            yield from reversed(found)
+                searched[delivery] = None
+                if delivery.copy not in missing:
+                    skipped.append(Missing(delivery.copy, page, copy, delivery.page))
+                delivery = delivery.previous
+            yield from reversed(skipped)
 
     def _check_order(
         self, copy: RecordCopy, page: ReadPage, last: cursor_chains.DeliveredCopy
@@ -234,6 +251,7 @@ class StreamJudge:
         is_later_copy = not copy.is_single
         if is_excused and self._promise.allows_repeats and (reading.may_go_back or is_later_copy):
             return
+        # Find a record that the reader already has, although it belongs after this one.
         other = None if missing is None else missing.before
         if other is None:
             other = last.latest if copy.precedes(last.latest) else last.copy
@@ -252,14 +270,15 @@ class StreamJudge:
             how += " of the same produce" if is_together else ", which was sent later"
             other = copy
         # Two orders are one anomaly, however many records one of them overtakes.
-        about = copy.record, page, f"{how}, in {stream_name(page)}"
-        self._report_anomaly("reordered", *about, *lines, about=other.record)
+        how += f", in {stream_name(page)}"
+        self._report_anomaly("reordered", copy.record, page, how, *lines, about=other.record)
 
     def _compare_cursor(self, page: ReadPage, others: dict[int, ReadPage]) -> None:
         """Note the records that this reader lacks, but other readers got before the same cursor."""
         reading = self._reading
         self._effort.spend(len(others))
         for digest, last in others.items():
+            # Walk back through the pages of each reading that got different records.
             other = last if digest != page.digest else None
             while other is not None and other not in reading.passed:
                 reading.passed[other] = None

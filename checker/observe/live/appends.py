@@ -2,6 +2,9 @@
 
 A stream numbers its appends, limits how many are unacknowledged, and matches each with its
 acknowledgement.
+
+The server acknowledges cumulatively, with a frame that it pushes. For example, `n` = 5 with an
+error for sequence 3 says that the appends 0, 1, 2 and 4 are stored, and that 3 failed.
 """
 
 import asyncio
@@ -30,6 +33,7 @@ class ProducerStream:
         self.number, self.window, self.sequence = 0, 1, 0
         self.is_ended = False
         self.under_way: dict[int, asyncio.Future[Fields]] = {}
+        """The future answer of each unacknowledged append, by its sequence number."""
 
     def on_push(self, push: Fields | None) -> None:
         """Answer the appends that a push acknowledges or refuses, or mark the stream as ended.
@@ -46,6 +50,7 @@ class ProducerStream:
                     answer.set_exception(connections.RefusedError(errors[sequence]))
                 elif sequence < push["n"]:
                     answer.set_result({})
+            # The server closes a stream on which a sequence number was skipped or repeated.
             self.is_ended |= any(
                 error_word(each).startswith("sequence_") for each in errors.values()
             )

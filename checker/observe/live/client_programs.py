@@ -205,6 +205,7 @@ class ProgramPool:
         self._extras = 0
         """How many copies beyond `size` are running or starting."""
         self._grows_from = 0.0 if may_grow else inf
+        """The time from which an extra copy may be started."""
         self._background: set[asyncio.Task[None]] = set()
         self.extra_error = ""
         """Why an extra copy did not start; empty if all did."""
@@ -286,6 +287,7 @@ class ProgramPool:
             self.extra_error = self._nodes.access.mask(str(error))
 
     def _in_background(self, work: Coroutine[object, object, None]) -> None:
+        """Start a task, and keep it until it ends so that `close` can cancel it."""
         task = asyncio.create_task(work)
         self._background.add(task)
         task.add_done_callback(self._background.discard)

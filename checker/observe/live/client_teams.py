@@ -56,9 +56,12 @@ class Team:
         self.tasks.add(self._start(self._next_job(), is_extra=True))
 
     def _next_job(self) -> Job:
+        """Return the job of a resting extra client, or else that of a new client."""
         return self._resting.pop() if self._resting else self._new_job(next(self._numbers))
 
     def _start(self, job: Job, *, is_extra: bool) -> asyncio.Task[None]:
+        """Start a client that repeats a job. An extra client stops when it is no longer needed."""
+
         async def repeat() -> None:
             """Run the job again and again, with a pause after each error."""
             while not self._stop.is_set():
@@ -98,7 +101,7 @@ async def run_teams(teams: Sequence[Team], on_tick: Callable[[], None]) -> None:
         while True:
             ended, running = await asyncio.wait(all_tasks(), timeout=EXTRA_EVERY)
             for task in ended:
-                task.result()
+                task.result()  # raises the exception of a client that crashed
             if not running:
                 return
             on_tick()

@@ -1,4 +1,12 @@
-"""Connections to the nodes of a cluster: TLS, the login and its limit, requests and pushes."""
+"""Connections to the nodes of a cluster: TLS, the login and its limit, requests and pushes.
+
+`Nodes` is the cluster, and picks a node for each call. A `LiveNode` reconnects when needed, but
+stays within the server's limit of logins per minute. A `Connection` matches replies with requests.
+A *push* is a frame that the server sends on an open stream without being asked.
+
+The type of an error tells the history whether a call may have taken effect: see `CallError` and its
+subclasses.
+"""
 
 import asyncio
 import os
@@ -33,6 +41,7 @@ RETRY_SECONDS, BUSY_SECONDS = 0.25, 5.0
 BUSY = frozenset({"rate_limit_exceeded", "connection_limit_exceeded", "global_limit_exceeded"})
 """The login errors that mean that the node is busy. Only these logins are retried."""
 TLS_ALERT = b"\x15\x03"
+"""How a TLS alert begins. A node that wants TLS answers a plain request with one."""
 ADVICE: Mapping[str, str] = {
     "invalid_credentials": f"check --user and {PASSWORD}",
     "account_locked": "wait until the lock ends, by default 5 minutes",
@@ -100,6 +109,7 @@ class Access:
     tls: ssl.SSLContext | None = None
     server_name: str | None = None
     mapped: Mapping[Address, Address] = field(default_factory=dict)
+    """The address at which we reach each address that the cluster advertises (`--map`)."""
     timeout: float = 10
     logins: int = 10
     """The number of logins that a node allows per minute."""
@@ -128,8 +138,9 @@ class Connection:
         self._node, self._writer = node, writer
         self._correlation = 0
         self._waiting: dict[int, tuple[ApiKey, asyncio.Future[Fields], OnPush | None]] = {}
+        """For each pending request by correlation id: its API key, its reply, its push callback."""
         self._streams: dict[int, OnPush] = {}
-        self._longest = LOGIN_BYTES
+        self._frame_limit = LOGIN_BYTES
         self.ended = ""
         """Why the connection was closed; empty while it is open."""
         self._listener = asyncio.create_task(self._listen(reader))
@@ -189,11 +200,11 @@ class Connection:
                 if head.startswith(JSON_OBJECT) and await _is_goodbye(head, reader):
                     self.close(SHUT_DOWN)
                     return
-                if (size := int.from_bytes(head)) > self._longest:
+                if (size := int.from_bytes(head)) > self._frame_limit:
                     raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301 - handled like other bad frames
                 frame = await reader.readexactly(size)
                 self._handle_frame(*frames.split_frame(frames.RESPONSE, frame))
-                self._longest = FRAME_BYTES
+                self._frame_limit = FRAME_BYTES
         except FrameError as error:
             if head.startswith(TLS_ALERT):
                 self._node.end_run("wants TLS: add --tls")
@@ -206,6 +217,8 @@ class Connection:
 
     def _handle_frame(self, correlation: int, code: int, payload: bytes) -> None:
         """Pass a frame to the request or stream that awaits it; raise FrameError if invalid."""
+        # The code is 0 for success and 1 for an error. Only an error may have correlation id 0,
+        # which means that it concerns the whole connection.
         if code > 1 or correlation > self._correlation or not (code or correlation):
             raise FrameError("it answers no request")
         key, answer, on_push = self._waiting.get(correlation, (ApiKey.AUTH, None, None))
@@ -252,28 +265,32 @@ class LiveNode:
     def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
         self._nodes, self.access = nodes, nodes.access
         self.address, self.name = address, str(address)
-        self._certified = nodes.access.server_name or certified
+        self._tls_name = nodes.access.server_name or certified
         self._connections: dict[Lane, Connection] = {}
         self._logins: deque[float] = deque(maxlen=nodes.access.logins)
+        """The times of the latest logins, as many as the node allows per minute."""
         self._lock = asyncio.Lock()
-        self._rests_until, self._why = 0.0, ""
+        self._backoff_until, self._backoff_reason = 0.0, ""
         self.calls = WaitingCalls()
 
     @property
     def next_login_at(self) -> float:
         """The earliest time at which another login may be sent to this node."""
         is_full = len(self._logins) == self._logins.maxlen
-        return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
+        return max(self._backoff_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
 
     @property
     def is_backing_off(self) -> bool:
         """Whether a connection has ended, and a new login is under way or not yet allowed."""
-        is_whole = not any(each.ended for each in self._connections.values())
-        return not is_whole and (self._lock.locked() or self.next_login_at > monotonic())
+        are_all_open = not any(each.ended for each in self._connections.values())
+        return not are_all_open and (self._lock.locked() or self.next_login_at > monotonic())
 
     def back_off(self, seconds: float, why: str) -> None:
         """Block new connections to this node for at least `seconds`, and keep the reason `why`."""
-        self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
+        self._backoff_until, self._backoff_reason = (
+            max(self._backoff_until, monotonic() + seconds),
+            why,
+        )
 
     def end_run(self, why: str) -> None:
         """End the run for a problem that the user must fix. Only the first one is reported."""
@@ -281,9 +298,9 @@ class LiveNode:
 
     async def connection(self, lane: Lane) -> Connection:
         """Return the connection for reads or writes, logging in if needed. Raises UnsentError."""
-        found = self._connections.get(lane)
-        if found is not None and not found.ended and not self._lock.locked():
-            return found
+        existing = self._connections.get(lane)
+        if existing is not None and not existing.ended and not self._lock.locked():
+            return existing
         async with self._lock:  # one login at a time, so that a wrong password is sent once
             if lane not in self._connections or self._connections[lane].ended:
                 await self._connect(lane)
@@ -299,18 +316,18 @@ class LiveNode:
         if self._nodes.trouble:
             raise UnsentError("the run has ended")
         if monotonic() < self.next_login_at:
-            is_limited = self.next_login_at > self._rests_until
+            is_limited = self.next_login_at > self._backoff_until
             raise UnsentError(
-                f"{access.logins} logins a minute are used" if is_limited else self._why
+                f"{access.logins} logins a minute are used" if is_limited else self._backoff_reason
             )
         try:
             async with asyncio.timeout(access.timeout):
                 streams = await asyncio.open_connection(
-                    *self.address, ssl=access.tls, server_hostname=access.tls and self._certified
+                    *self.address, ssl=access.tls, server_hostname=access.tls and self._tls_name
                 )
         except (OSError, ValueError) as error:
             self.back_off(RETRY_SECONDS, describe_error(error))
-            raise UnsentError(self._why) from error
+            raise UnsentError(self._backoff_reason) from error
         self._logins.append(monotonic())
         connection = self._connections[lane] = Connection(self, *streams)
         key = ApiKey.MTLS_AUTH if access.user is None else ApiKey.AUTH
@@ -334,21 +351,21 @@ class LiveNode:
 
     def _explain_failure(self, error: BaseException, advice: str = "") -> str:
         """Return why a connection or a login failed, and what to do."""
-        said, is_plain = self.access.redact(describe_error(error)), self.access.tls is None
-        if isinstance(error, RefusedError) or said in BUSY:
+        reason, is_plain = self.access.redact(describe_error(error)), self.access.tls is None
+        if isinstance(error, RefusedError) or reason in BUSY:
             word = frames.error_word(str(error))
-            return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
+            return f"refuses the login with {reason}: {ADVICE.get(word, 'see its log')}"
         if isinstance(error, ssl.SSLCertVerificationError):
             advice = UNTRUSTED.get(error.verify_code, "it, or its CA, has to be issued again")
-            return f"has a certificate that fails the check ({said}): {advice}"
-        if not is_plain and (why := self._tls_refusal(error, said)):
+            return f"has a certificate that fails the check ({reason}): {advice}"
+        if not is_plain and (why := self._tls_refusal(error, reason)):
             return why
         if isinstance(error, CallError):
             lacking = " It may want --tls" if is_plain else ""
-            return f"does not answer the login ({said}): is it Malachi?{lacking}"
-        return f"cannot be reached ({said}): {advice}"
+            return f"does not answer the login ({reason}): is it Malachi?{lacking}"
+        return f"cannot be reached ({reason}): {advice}"
 
-    def _tls_refusal(self, error: BaseException, said: str) -> str:
+    def _tls_refusal(self, error: BaseException, reason: str) -> str:
         """Return why the node broke off a TLS connection, and what to do; empty if it did not.
 
         A node may refuse a client certificate without an alert. It then hangs up: with TLS 1.3
@@ -357,20 +374,19 @@ class LiveNode:
         cert = self.access.cert
         is_in_handshake = isinstance(error, ssl.SSLError | ConnectionResetError)
         check = "check its dates, and that the node trusts its CA"
-        if ABOUT_CERTIFICATE.search(said):
+        if ABOUT_CERTIFICATE.search(reason):
             if cert:
-                return f"rejects the client certificate {cert} ({said}): {check}"
-            return f"wants a client certificate ({said}): give --cert"
+                return f"rejects the client certificate {cert} ({reason}): {check}"
+            return f"wants a client certificate ({reason}): give --cert"
         guess = f"rejected the client certificate {cert}" if cert else "expected --cert"
         if is_in_handshake:
-            if said in HANG_UPS or "handshake failure" in said:
-                return f"ends the TLS handshake ({said}): it has no TLS, or it {guess}"
-            advice = "see its log" if "alert" in said else "leave out --tls if the node has none"
-            return f"fails the TLS handshake ({said}): {advice}"
-        if said in HANG_UPS:
-            return f"hangs up after the TLS handshake: it probably {guess}" + f"; {check}" * bool(
-                cert
-            )
+            if reason in HANG_UPS or "handshake failure" in reason:
+                return f"ends the TLS handshake ({reason}): it has no TLS, or it {guess}"
+            advice = "see its log" if "alert" in reason else "leave out --tls if the node has none"
+            return f"fails the TLS handshake ({reason}): {advice}"
+        if reason in HANG_UPS:
+            message = f"hangs up after the TLS handshake: it probably {guess}"
+            return f"{message}; {check}" if cert else message
         return ""
 
     def close(self) -> None:

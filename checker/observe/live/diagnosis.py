@@ -2,6 +2,10 @@
 
 The judge calls a record lost if any reader lacks it. The auditors, who read the topic from its
 beginning when the run ends, show whether the cluster still has it.
+
+So a loss has one of three symptoms. If no reader ever got the record, it was *never delivered*. If
+a reader got it and the auditors later did not, it is *gone*. Otherwise it was *skipped* by the
+reader that lacks it.
 """
 
 from array import array
@@ -123,27 +127,33 @@ class Diagnosis:
                 for outcome in line.keys() & OUTCOMES:
                     self._note_end(number, under_way.pop(line[outcome]), line)
 
-    def _note_end(self, number: int, asked: Fields, answer: Fields) -> None:
+    def _note_end(self, number: int, call: Fields, answer: Fields) -> None:
         """Note what a call's answer shows: a missing topic, a working node, or records read."""
         if answer.get("error") == NO_TOPIC:
-            self._denials.append((number, asked["node"]))
-        elif answer.get("records") or ("ok" in answer and asked["op"] == "produce"):
-            self._served[asked["node"]] = max(self._served[asked["node"]], asked["line"])
+            self._denials.append((number, call["node"]))
+        elif answer.get("records") or ("ok" in answer and call["op"] == "produce"):
+            self._served[call["node"]] = max(self._served[call["node"]], call["line"])
         for value in self._last_read.keys() & [each["value"] for each in answer.get("records", ())]:
             self._last_read[value] = number
-            if asked["client"].startswith(AUDITOR):
-                self._audited[value].add(asked["client"])
+            if call["client"].startswith(AUDITOR):
+                self._audited[value].add(call["client"])
 
     def _diagnose(self, anomaly: Anomaly) -> Incident:
         """Return an anomaly with its symptom, and the time span in which it arose."""
         sends = anomaly.record.sends if anomaly.record else ()
-        since, until = sends[0].spot.line if sends else anomaly.line, anomaly.line
-        symptom, read = str(anomaly.kind), self._last_read[anomaly.value]
+        since = sends[0].spot.line if sends else anomaly.line
+        until = anomaly.line
+        symptom = str(anomaly.kind)
+        last_read = self._last_read[anomaly.value]
         if anomaly.kind == "lost":
-            symptom = SKIPPED if read else UNDELIVERED
-            later = [each for each in anomaly.sightings.values() if each.spot.line > read]
-            if read and anomaly.value not in self._audited and any(map(_is_by_final_reader, later)):
-                symptom, since, until = GONE, read, min(each.spot.line for each in later)
+            symptom = SKIPPED if last_read else UNDELIVERED
+            later = [each for each in anomaly.sightings.values() if each.spot.line > last_read]
+            if (
+                last_read
+                and anomaly.value not in self._audited
+                and any(map(_is_by_final_reader, later))
+            ):
+                symptom, since, until = GONE, last_read, min(each.spot.line for each in later)
         times = self._times[min(since, until)], self._times[until]
         return Incident(anomaly, symptom, *times, self._wrong_nodes(anomaly))
 
@@ -179,6 +189,7 @@ class Diagnosis:
             if self._has_program and self._faults:
                 return f"{WIPED} ({self._faults_during(self.symptoms[GONE])}); {OR_EXPIRED}"
             return EXPIRY
+        # Only the first symptom, which is the most frequent, is reported.
         for symptom, same in self.symptoms.items():
             first = min(each.seconds for each in same)
             said = f"{CAUSES[symptom]} ({len(same):,} {symptom}, from second {first:.1f} on)"
@@ -201,8 +212,12 @@ class Diagnosis:
     def _faults_during(self, same: Sequence[Incident]) -> str:
         """Return a phrase that names the faults which were most often on during these incidents."""
         counts: Counter[str] = Counter()
-        for each in same:
-            during = (one.name for one in self._faults if one.overlaps(each.since, each.until))
+        for incident in same:
+            during = (
+                fault.name
+                for fault in self._faults
+                if fault.overlaps(incident.since, incident.until)
+            )
             counts.update(dict.fromkeys(during, 1))
         commonest = counts.most_common(SUSPECTS)
         most = (f"{name} for {n:,} of the {len(same):,}" for name, n in commonest)

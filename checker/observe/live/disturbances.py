@@ -90,6 +90,7 @@ class NodeCalls:
         self._quiet_stalls = [call for call in writes if call.seconds >= self._stall]
 
     def _index_at(self, seconds: float) -> int:
+        """Return the index of the first call that began at or after a time."""
         return bisect_left(self._calls, seconds, key=lambda call: call.began)
 
     def _between(self, since: float, until: float) -> list[Call]:
@@ -110,6 +111,7 @@ class NodeCalls:
         """Return whether the node worked when a fault began. If not, it can prove nothing."""
         if fault not in self._met_healthy:
             return False
+        # The latest call that had ended decides, unless a later write was already stalled.
         for index in reversed(range(self._index_at(fault.began))):
             call = self._calls[index]
             if call.ended < fault.began:
@@ -176,6 +178,7 @@ def _alone_and_together(samples: Sequence[Sample]) -> Iterator[Sample]:
 
 def _chance_of(sample: Sample) -> float:
     """Return how likely so many disturbances fall into the fault, if they hit calls at random."""
+    # This is the upper tail of the hypergeometric distribution.
     total = sample.disturbed + len(sample.quiet_disturbed)
     all_ways = _log_choose(sample.calls + sample.quiet_calls, total)
     return sum(
@@ -187,6 +190,7 @@ def _chance_of(sample: Sample) -> float:
 
 
 def _log_choose(n: int, k: int) -> float:
+    """Return the logarithm of the binomial coefficient, which itself would overflow a float."""
     return lgamma(n + 1) - lgamma(k + 1) - lgamma(n - k + 1)
 
 

@@ -1,4 +1,9 @@
-"""Reads the user's fault commands from a TOML file, and runs them on a seeded schedule."""
+"""Reads the user's fault commands from a TOML file, and runs them on a seeded schedule.
+
+For example, a table `[kill]` has `do = "docker kill $NODE"` and `undo = "docker start $NODE"`. The
+run waits for about `every` seconds, runs `do` for a random node, waits for about `lasts` seconds,
+and runs `undo`. Only then does the next fault begin.
+"""
 
 import asyncio
 import os
@@ -234,9 +239,11 @@ class Faults:
     ) -> None:
         self._plan, self._client, self._complain = plan, client, complain
         self.done: Counter[str] = Counter()
+        """How often each fault was injected successfully."""
         self._done_at: dict[tuple[str, str], float] = {}
         """When the command `do` ended, for each fault that is on, by its name and its node."""
         self._failed: dict[str, str] = {}
+        """The latest error of each fault that has failed."""
         self._last_ranges: list[int] = []
         self.is_round_over = not plan.faults
         """Whether every fault of the plan has been tried once, including its undo."""
@@ -279,7 +286,9 @@ class Faults:
             if recorder.elapsed > FIRST_RECORD_SECONDS or await wait_for_event(stop, 0.1):
                 break
         for number, turn in enumerate(schedule_faults(self._plan, seed)):
-            if await wait_for_event(stop, turn.after if number else min(turn.after, seconds / 3)):
+            # The first fault comes early enough even for a short run.
+            delay = turn.after if number else min(turn.after, seconds / 3)
+            if await wait_for_event(stop, delay):
                 return
             await self._inject(turn, stop)
             self.is_round_over = number + 1 >= len(self._plan.faults)
@@ -320,26 +329,28 @@ class Faults:
 
     async def end(self, fault: LiveFault, variables: Mapping[str, str], error: str = "") -> None:
         """Undo a fault, and note its end in the history. `error` is what `begin` returned."""
-        about = _history_fields(fault, variables)
+        fields = _history_fields(fault, variables)
         self.now = f"{fault.name} {variables['NODE']}"
         done_at = self._done_at.pop((fault.name, variables["NODE"]), None)
         if done_at is not None:
-            about["done_time"] = round(done_at * 1000, 2)
+            fields["done_time"] = round(done_at * 1000, 2)
         if fault.undo:
-            about["undo_time"] = round(self._client.recorder.elapsed * 1000, 2)
-        if left := await self._undo(fault, variables):
-            said = f"{self.now} could not be undone ({left}): undo it by hand"
+            fields["undo_time"] = round(self._client.recorder.elapsed * 1000, 2)
+        if undo_error := await self._undo(fault, variables):
+            said = f"{self.now} could not be undone ({undo_error}): undo it by hand"
             self.left = "; ".join(filter(None, [self.left, said]))
         self.now = ""
-        if error or left:
-            about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
-        self._client.recorder.write_event(**about, phase="end")
+        if error or undo_error:
+            fields["error"] = "; ".join(filter(None, [error, undo_error and f"undo: {undo_error}"]))
+        self._client.recorder.write_event(**fields, phase="end")
 
     async def ineffective_names(self) -> list[str]:
         """Return the splits and merges whose commands succeeded, if the topic has no new range."""
         names = [name for name in NEW_RANGES if self.done[name]]
+        if not names:
+            return []
         # A node may be slow to learn of a split, so one answer is not enough.
-        for number in range(RANGE_TRIES) if names else ():
+        for number in range(RANGE_TRIES):
             await asyncio.sleep(number / 10)
             self._last_ranges = await self._active_ranges()
             if self._last_ranges != [0]:
@@ -360,13 +371,13 @@ class Faults:
 
     async def _undo(self, fault: LiveFault, variables: Mapping[str, str]) -> str:
         """Try several times to undo a fault; return the last error, or an empty string."""
+        if fault.undo is None:
+            return ""
         error = ""
-        for number in range(UNDO_TRIES) if fault.undo else ():
-            assert fault.undo is not None, "there is no try without it"
+        for number in range(UNDO_TRIES):
             await asyncio.sleep(number / 2)
-            if not (
-                error := await self._run_action(fault.undo, variables, f"the undo of {self.now}")
-            ):
+            error = await self._run_action(fault.undo, variables, f"the undo of {self.now}")
+            if not error:
                 break
         return error
 

@@ -111,6 +111,7 @@ class Traffic:
                     self._note_end(under_way.pop(line[outcome]), line)
 
     def _note_end(self, asked: Fields, answer: Fields) -> None:
+        """Record a finished call, given the history's lines for its start and for its end."""
         is_write = asked["op"] == "produce"
         call = Call(asked["time"] / 1000, answer["time"] / 1000, "ok" in answer, is_write)
         self.calls_by_node[asked["node"]].append(call)

@@ -1,6 +1,10 @@
 """Malachi's client protocol: the layout of each frame, for clients and for servers.
 
 A payload is a dict with the fields of its layout. All integers are unsigned and big-endian.
+
+A *layout* both writes and reads one type of value, and layouts nest. For example,
+`RowLayout(source=U16, offset=U64)` turns `{"source": 1, "offset": 7}` into ten bytes, and back.
+`LAYOUTS` has the request and the response of each API key.
 """
 
 import re

@@ -39,6 +39,7 @@ class G1(clients.TopicClient):
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Send records through the next node."""
         node = self.nodes.next_node(may_probe=True)
+        # Records with one key go to one range, so then more errors prove that nothing is stored.
         harmless = NOT_IN_RANGE if len({each["key"] for each in records}) == 1 else NOT_STORED
         async with self.recorder.record(
             name, "produce", node, {"records": history_records(records)}, harmless
@@ -47,13 +48,17 @@ class G1(clients.TopicClient):
             await connection.ask(ApiKey.PRODUCE, topic=self.topic, records=records)
 
     async def fetch(
-        self, name: str, node: LiveNode, most: int, cursor: str | None, **how: object
+        self, name: str, node: LiveNode, most: int, cursor: str | None, **extra: object
     ) -> tuple[list[Fields], str | None]:
         """Fetch a page, record the call in the history, and return the records and next cursor."""
-        group = how.get("group")
-        origin = safe_text(cursor) if cursor is not None else None if group else START
-        asked = {"stream": clients.WHOLE, "from": origin, **how}
-        async with self.recorder.record(name, "consume", node, asked, None) as answer:
+        group = extra.get("group")
+        origin: str | None = START
+        if cursor is not None:
+            origin = safe_text(cursor)
+        elif group:
+            origin = None  # the read resumes at the group's position, which we do not know
+        call_fields = {"stream": clients.WHOLE, "from": origin, **extra}
+        async with self.recorder.record(name, "consume", node, call_fields, None) as answer:
             fields = {"cursor": cursor, "group": group, "member": None, "max": most, "wait_ms": 0}
             page = await node.ask(ApiKey.FETCH, topic=self.topic, **fields)
             cursor = page["cursor"] or cursor
@@ -74,12 +79,16 @@ class G1(clients.TopicClient):
         """Read up to `PAGES` pages at one node from the group's position, committing after each."""
         node, cursor = self.nodes.next_node(), None
         for _ in range(clients.PAGES):
-            how = {"group": clients.GROUP} if cursor is None else {}
-            records, cursor = await self.fetch(name, node, most, cursor, **how)
+            extra = {"group": clients.GROUP} if cursor is None else {}
+            records, cursor = await self.fetch(name, node, most, cursor, **extra)
             if not records or cursor is None:
                 return
-            asked = {"group": clients.GROUP, "stream": clients.WHOLE, "cursor": safe_text(cursor)}
-            async with self.recorder.record(name, "commit", node, asked, NOT_COMMITTED):
+            call_fields = {
+                "group": clients.GROUP,
+                "stream": clients.WHOLE,
+                "cursor": safe_text(cursor),
+            }
+            async with self.recorder.record(name, "commit", node, call_fields, NOT_COMMITTED):
                 await node.ask(ApiKey.COMMIT, topic=self.topic, group=clients.GROUP, cursor=cursor)
 
     async def active_ranges(self) -> list[int]:
@@ -103,7 +112,9 @@ class CursorReader(clients.TopicReader):
     async def read(self, most: int, *, is_final: bool = False) -> bool:
         """Read the next page, add its values to `got`, and return whether it was empty."""
         node = self._node or self._client.nodes.next_node()
-        how = {"final": True} if is_final else {}
-        records, self._cursor = await self._client.fetch(self.name, node, most, self._cursor, **how)
+        extra = {"final": True} if is_final else {}
+        records, self._cursor = await self._client.fetch(
+            self.name, node, most, self._cursor, **extra
+        )
         self.got.update(each["value"] for each in records)
         return not records

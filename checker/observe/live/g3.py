@@ -1,6 +1,10 @@
 """The client for generation G3 of Malachi's client protocol.
 
 It routes each key to a range, and talks to that range's primary.
+
+The routing table is cached. After any error it is dropped and loaded again, which is how the client
+follows a failover or a split. A *token* is the server's opaque form of a read position. A node is
+*silent* if it leaves calls unanswered, as a paused one does.
 """
 
 import asyncio
@@ -80,17 +84,19 @@ class G3(clients.TopicClient):
 
     async def discover_brokers(self, node: LiveNode) -> list[LiveNode]:
         """Ask a node for the cluster's nodes, use them in the run, and return the live ones."""
-        brokers, alive = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"], []
-        for each in brokers:
-            if each["host"] and each["port"]:
-                host = each["host"].encode("ascii", "backslashreplace").decode()
-                self._brokers[each["id"]] = self.nodes.node_at(
-                    connections.Address(host, each["port"])
+        brokers = (await node.ask(ApiKey.CLUSTER_STATE))["brokers"]
+        alive = []
+        for broker in brokers:
+            if broker["host"] and broker["port"]:
+                host = broker["host"].encode("ascii", "backslashreplace").decode()
+                self._brokers[broker["id"]] = self.nodes.node_at(
+                    connections.Address(host, broker["port"])
                 )
             elif len(brokers) == 1:
-                self._brokers[each["id"]] = node
-            if each["status"] == ALIVE and each["id"] in self._brokers:
-                alive.append(self._brokers[each["id"]])
+                # A single node need not advertise an address: it is the one that answered.
+                self._brokers[broker["id"]] = node
+            if broker["status"] == ALIVE and broker["id"] in self._brokers:
+                alive.append(self._brokers[broker["id"]])
         self.nodes.in_use = list(dict.fromkeys(self._brokers.values())) or self.nodes.in_use
         return alive
 
@@ -100,6 +106,7 @@ class G3(clients.TopicClient):
         is_old = monotonic() - self._loaded_at >= STUCK_SECONDS
         if self._routes and is_old and any(map(self.is_skipped, self._routes.ranges)):
             self._routes = None
+        # One client loads the routes, and the others wait for it.
         while self._routes is None:
             loading = self._loading
             if loading is None or loading.is_set():
@@ -117,7 +124,7 @@ class G3(clients.TopicClient):
             node = self.nodes.next_node()
             with self.recorder.waiting_for(node):
                 await self.discover_brokers(node)
-                found = await node.ask(ApiKey.TOPIC_ROUTES, topic=self.topic)
+                table = await node.ask(ApiKey.TOPIC_ROUTES, topic=self.topic)
         finally:
             loading.set()
         ranges = tuple(
@@ -126,10 +133,10 @@ class G3(clients.TopicClient):
                 range(each["key_start"], each["key_end"]),
                 each["seg"] and self._brokers.get(each["seg"]["primary"]),
             )
-            for each in found["ranges"]
+            for each in table["ranges"]
             if each["state"] == ACTIVE
         )
-        return Routes(found["version"], found["bits"], ranges)
+        return Routes(table["version"], table["bits"], ranges)
 
     def is_skipped(self, route: Route) -> bool:
         """Return whether clients leave out a range for now, because its primary is silent."""
@@ -194,9 +201,8 @@ class G3(clients.TopicClient):
         with self._drop_routes_on_error(routes):
             async with self.recorder.record(name, "consume", node, asked, None) as answer:
                 routed = self._route_fields(routes, route)
-                page: Fields = (
-                    await node.ask(ApiKey.FETCH_RANGE, **routed, start=start, **limits)
-                )["page"]
+                response = await node.ask(ApiKey.FETCH_RANGE, **routed, start=start, **limits)
+                page: Fields = response["page"]
                 page["records"] = history_records(
                     each["record"] for each in page["batch"][page["skip"] :]
                 )
@@ -268,8 +274,8 @@ class G3(clients.TopicClient):
                 opened = await node.ask(ApiKey.OPEN_CONSUME, **routed, start=start, **limits)
                 _, position = decode_token(opened["token"], self.topic) or (0, None)
                 # The beginning also means "no commit", which is right for a node that heard none.
-                is_due = position != BEGINNING or (node, route.number) in self._committed
-                answer["cursor"] = position if is_due else None
+                has_commit = position != BEGINNING or (node, route.number) in self._committed
+                answer["cursor"] = position if has_commit else None
         with suppress(RefusedError):  # it may have moved meanwhile
             await self.ask(node, ApiKey.CLOSE_STREAM, stream=opened["stream"])
         return opened["token"], position
@@ -293,35 +299,35 @@ class RangeReader(TopicReader):
 
     def __init__(self, client: G3, name: str) -> None:
         super().__init__(name)
-        self._client, self._first_name, self._beginnings = client, name, 1
-        self._places: dict[int, IntervalProgress] = {}
+        self._client, self._first_name, self._starts = client, name, 1
+        self._progress: dict[int, IntervalProgress] = {}
         self._cursor = START
 
     def _restart(self) -> None:
         """Start over under a new client name. This is for invalid positions, as after a merge."""
-        self._beginnings += 1
-        self.name = f"{self._first_name}.{self._beginnings}"
-        self._places, self._cursor, self.got = {}, START, set()
+        self._starts += 1
+        self.name = f"{self._first_name}.{self._starts}"
+        self._progress, self._cursor, self.got = {}, START, set()
 
     def _follow_routes(self, routes: Routes) -> None:
         """Carry the reader's positions over to the current ranges, or else restart its reading."""
         places = {}
         for route in routes.ranges:
-            held = (
+            # Find the position in this range, or in an ancestor that had all its keys.
+            covering = (
                 place
-                for number, place in self._places.items()
+                for number, place in self._progress.items()
                 if number <= route.number
                 and place.keys.start <= route.keys.start
                 and route.keys.stop <= place.keys.stop
             )
-            if (place := next(held, None)) is None and self._places:
+            if (place := next(covering, None)) is None and self._progress:
                 self._restart()
                 self._follow_routes(routes)
                 return
-            places[route.number] = (place or IntervalProgress(route.keys, None, ""))._replace(
-                keys=route.keys
-            )
-        self._places = places
+            place = place or IntervalProgress(route.keys, None, "")
+            places[route.number] = place._replace(keys=route.keys)
+        self._progress = places
 
     async def read(self, most: int, *, is_final: bool = False) -> bool:
         """Read a page of each range, and return whether all were empty.
@@ -352,13 +358,15 @@ class RangeReader(TopicReader):
 
         If the node refuses the position, the reader restarts before the error is raised.
         """
-        place = self._places[route.number]
+        place = self._progress[route.number]
 
         def advance_cursor(position: tuple[int, int]) -> str:
             """Note the position in this range; return the reader's cursor over all ranges."""
             said = f"{route.number}:{position[0]}.{position[1]}"
-            self._places[route.number] = place._replace(said=said)
-            self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
+            self._progress[route.number] = place._replace(said=said)
+            self._cursor = " ".join(
+                f"{at}={one.said}" for at, one in sorted(self._progress.items())
+            )
             return self._cursor
 
         asked = {**self._history_fields(is_final=is_final), "cursor": advance_cursor}
@@ -368,7 +376,7 @@ class RangeReader(TopicReader):
             if error.word == "invalid_position":
                 self._restart()
             raise
-        self._places[route.number] = self._places[route.number]._replace(token=page["next"])
+        self._progress[route.number] = self._progress[route.number]._replace(token=page["next"])
         self.got.update(each["value"] for each in page["records"])
         return not page["records"] and not page["backlog"]
 

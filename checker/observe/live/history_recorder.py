@@ -1,4 +1,8 @@
-"""Records the calls of a run as a history, and enforces the rate limit."""
+"""Records the calls of a run as a history, and enforces the rate limit.
+
+Each call gets an `invoke` line before it is sent, and an `ok`, `fail` or `lost` line when it ends.
+`fail` means that it certainly had no effect, and `lost` that its outcome is unknown.
+"""
 
 import asyncio
 from collections import Counter
@@ -21,10 +25,10 @@ class HistoryRecorder:
     """Writes one history. Each event's `time` is in milliseconds since the history began."""
 
     def __init__(
-        self, file: BinaryIO, topic: str, rate: float, quoted: Callable[[str], str]
+        self, file: BinaryIO, topic: str, rate: float, redact: Callable[[str], str]
     ) -> None:
-        self._file, self._quoted, self.topic = file, quoted, topic
-        self._gap, self._next = 1 / rate if rate else 0, 0.0
+        self._file, self._redact, self.topic = file, redact, topic
+        self._interval, self._next_call_at = 1 / rate if rate else 0, 0.0
         self._numbers, self._events, self._began = count(), 0, monotonic()
         self.ended: Counter[Outcome] = Counter()
         self.acknowledged_writes = 0
@@ -61,10 +65,10 @@ class HistoryRecorder:
 
     async def throttle(self) -> None:
         """Wait until the limit on calls per second allows another call."""
-        if self._gap:
+        if self._interval:
             now = monotonic()
-            self._next = max(self._next + self._gap, now)
-            await asyncio.sleep(self._next - now)
+            self._next_call_at = max(self._next_call_at + self._interval, now)
+            await asyncio.sleep(self._next_call_at - now)
 
     @contextmanager
     def waiting_for(self, node: LiveNode) -> Iterator[None]:
@@ -100,7 +104,7 @@ class HistoryRecorder:
                 harmless is None or error.word in harmless
             )
             outcome: Outcome = "fail" if is_refused or isinstance(error, UnsentError) else "lost"
-            self._end_call(number, outcome, {"error": safe_text(self._quoted(str(error)))})
+            self._end_call(number, outcome, {"error": safe_text(self._redact(str(error)))})
             raise
         self.acknowledged_writes += op == "produce"
         self._end_call(number, "ok", answer)
@@ -111,9 +115,9 @@ class HistoryRecorder:
         self.write_event(**{str(outcome): number}, **answer)
 
 
-def safe_text(said: bytes | str) -> str:
+def safe_text(raw: bytes | str) -> str:
     """Convert bytes, or a string with surrogates, to a string that JSON can hold."""
-    data = said if isinstance(said, bytes) else said.encode(errors="surrogateescape")
+    data = raw if isinstance(raw, bytes) else raw.encode(errors="surrogateescape")
     return data.decode(errors="backslashreplace")
 
 

@@ -25,56 +25,57 @@ SIMULATED = "The demo is a simulation, and says nothing about a real cluster."
 
 
 def run_checklist(
-    ran: RunFacts, verdict: HistoryVerdict, evidence: Sequence[FaultEvidence], page: Path, demo: str
+    run: RunFacts, verdict: HistoryVerdict, evidence: Sequence[FaultEvidence], page: Path, demo: str
 ) -> Checklist:
     """Return the checklist of a run of the random workload."""
-    items: list[Item] = [Untested("the run", problem, Exit.USAGE) for problem in ran.problems]
-    if ran.is_interrupted:
+    items: list[Item] = [Untested("the run", problem, Exit.USAGE) for problem in run.problems]
+    if run.is_interrupted:
         items.append(Untested("the final reads", INTERRUPTED, Exit.UNFINISHED))
     findings = [
-        *ran.gaps,
+        *run.gaps,
         *verdict.checklist_items("the topic"),
         *(fault.item for fault in evidence),
     ]
     # An interrupt explains whatever the run has left open. An empty history is no empty selection.
-    open_code = Exit.UNFINISHED if ran.is_interrupted else Exit.UNDETERMINED
+    open_code = Exit.UNFINISHED if run.is_interrupted else Exit.UNDETERMINED
     items += [
         replace(item, exit_code=open_code) if isinstance(item, Untested) else item
         for item in findings
     ]
-    items += _optional_items(ran, verdict)
+    items += _optional_items(run, verdict)
     limits = "" if verdict.anomalies else _limits(evidence, demo)
     next_step = ""
     if verdict.anomalies:
         next_step = f"Open {page}, which shows who sent and who read each record."
     elif not all(fault.confirmed for fault in evidence):
         next_step = CONFIRM
-    return Checklist(protocol_of(ran), HISTORY_CLAIM, items, limits, next_step)
+    return Checklist(protocol_of(run), HISTORY_CLAIM, items, limits, next_step)
 
 
-def protocol_of(ran: RunFacts) -> str:
+def protocol_of(run: RunFacts) -> str:
     """Return what the verdict names as the protocol of a run."""
-    if ran.generation == "program":
+    if run.generation == "program":
         return HISTORY_PROTOCOL
-    return f"Malachi's client protocol {ran.generation}"
+    return f"Malachi's client protocol {run.generation}"
 
 
-def _optional_items(ran: RunFacts, verdict: HistoryVerdict) -> Iterator[Untested]:
+def _optional_items(run: RunFacts, verdict: HistoryVerdict) -> Iterator[Untested]:
     """Yield what a run may leave out and still pass."""
-    yield from ran.omissions
-    if ran.generation == "program":
+    yield from run.omissions
+    if run.generation == "program":
         for name in reversed(NOT_TESTED):
             yield Untested(name, "a client program has no requests for them", is_optional=True)
     elif "commit" not in verdict.calls or not verdict.calls["commit"]["ok"]:
         yield Untested("the consumer group", "no commit was acknowledged", is_optional=True)
-    if ran.allows_repeats:
-        why = f"in {ran.generation}, a split makes the readers start again"
+    if run.allows_repeats:
+        why = f"in {run.generation}, a split makes the readers start again"
         yield Untested("duplicates across reads", why, is_optional=True)
-    if not ran.has_fault_plan:
+    if not run.has_fault_plan:
         yield Untested("faults", "no --faults was given", is_optional=True)
 
 
 def _limits(evidence: Sequence[FaultEvidence], demo: str) -> str:
+    """Return the sentences that say what a pass of this run does not show."""
     if demo:
         return SIMULATED
     if not evidence:

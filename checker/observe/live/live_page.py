@@ -80,20 +80,22 @@ def html_report(result: LiveResult, conclusion: Conclusion) -> str:
 
 def fault_labels(faults: Sequence[FaultSpan], seconds: float, width: int) -> Iterator[Label]:
     """Yield a label for each fault that fits in a chart `width` pixels wide, without overlaps."""
-    ends = [0.0] * ROWS
+    row_ends = [0.0] * ROWS
     for fault in faults:
         is_long = len(fault.name) > LONGEST_LABEL
         text = fault.name[: LONGEST_LABEL - 1] + "…" if is_long else fault.name
         x = min(fault.began / seconds * width, width - LETTER * len(text))
-        if (row := next((at for at, end in enumerate(ends) if end <= x), None)) is not None:
-            ends[row] = x + LETTER * (len(text) + 1)
+        # Use the first row whose last label ends to the left of this one.
+        if (row := next((at for at, end in enumerate(row_ends) if end <= x), None)) is not None:
+            row_ends[row] = x + LETTER * (len(text) + 1)
             yield Label(x / width * seconds, row, text, fault.began)
 
 
-def _symptom_marks(same: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
+def _symptom_marks(incidents: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
     """Return a caption for incidents with one symptom, and their distinct, rounded times."""
-    caption = f"{len(same):,} {same[0].symptom}, marked when {MARKED.get(same[0].symptom, 'seen')}"
-    places = {round(each.seconds / seconds * WIDTH) for each in same}
+    symptom = incidents[0].symptom
+    caption = f"{len(incidents):,} {symptom}, marked when {MARKED.get(symptom, 'seen')}"
+    places = {round(each.seconds / seconds * WIDTH) for each in incidents}
     return caption, [each / WIDTH * seconds for each in sorted(places)]
 
 
@@ -149,9 +151,10 @@ def _build_chart(
 def _svg_path(shares: Values) -> str:
     """Return an SVG path through values given as fractions of the height; None leaves a gap."""
     steps, is_drawing = [], False
-    for at, share in enumerate(shares):
+    for index, share in enumerate(shares):
         if share is not None:
-            point = f"{(at + 0.5) / len(shares) * WIDTH:.1f} {HEIGHT * (1 - share):.1f}"
+            point = f"{(index + 0.5) / len(shares) * WIDTH:.1f} {HEIGHT * (1 - share):.1f}"
+            # "h0" draws a line of no length, so that a single point still shows.
             steps.append(f"L{point}" if is_drawing else f"M{point}h0")
         is_drawing = share is not None
     return "".join(steps)

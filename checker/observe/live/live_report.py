@@ -75,15 +75,15 @@ class LiveResult:
     @property
     def setting(self) -> str:
         """A line that describes the tested cluster, the seed and the faults."""
-        ran = self.ran
-        where = self.demo or ", ".join(ran.nodes)
-        faults = [f"{count} {name}" for name, count in sorted(ran.faults.items())]
-        if failed := max(0, self.verdict.faults - sum(ran.faults.values())):
+        run = self.ran
+        where = self.demo or ", ".join(run.nodes)
+        faults = [f"{count} {name}" for name, count in sorted(run.faults.items())]
+        if failed := max(0, self.verdict.faults - sum(run.faults.values())):
             faults.append(f"{failed} whose command did not succeed")
-        how = f"client protocol {ran.generation}"
-        if ran.generation == "program":
-            how = f"{ran.broker} through a client program".lstrip()
-        said = f"{where}, {how}, {ran.seconds:.0f} s, seed {ran.seed}"
+        how = f"client protocol {run.generation}"
+        if run.generation == "program":
+            how = f"{run.broker} through a client program".lstrip()
+        said = f"{where}, {how}, {run.seconds:.0f} s, seed {run.seed}"
         return f"{said}; faults: {', '.join(faults) or 'none'}"
 
     @property
@@ -135,26 +135,26 @@ class LiveResult:
         return "" if self.demo else left
 
 
-def judge_run(ran: RunFacts, history: Path, demo: str = "") -> LiveResult:
+def judge_run(run: RunFacts, history: Path, demo: str = "") -> LiveResult:
     """Judge the history that a run has written. Its HTML page belongs next to it."""
     verdict = judge_history(read_events(history))
     # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
     verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
     diagnosis = Diagnosis(history, verdict.anomalies)
     evidence = []
-    if ran.has_fault_plan:
-        evidence = find_evidence(history, ran.witnesses, is_required=ran.generation == "program")
+    if run.has_fault_plan:
+        evidence = find_evidence(history, run.witnesses, is_required=run.generation == "program")
     page = history.with_suffix(".html")
-    return LiveResult(ran, verdict, diagnosis, history, page, demo, evidence)
+    return LiveResult(run, verdict, diagnosis, history, page, demo, evidence)
 
 
 def anomaly_lines(result: LiveResult) -> Iterator[str]:
     """Yield a line for each of the first anomalies with each symptom, and count the rest."""
-    for same in result.diagnosis.symptoms.values():
-        for each in same[:SHOWN]:
+    for incidents in result.diagnosis.symptoms.values():
+        for each in incidents[:SHOWN]:
             yield f"{each.anomaly.first.spot}: {each.title}: {result.describe(each)}"
-        if len(same) > SHOWN:
-            yield f"and {len(same) - SHOWN:,} more {same[0].title}"
+        if len(incidents) > SHOWN:
+            yield f"and {len(incidents) - SHOWN:,} more {incidents[0].title}"
 
 
 def report_lines(result: LiveResult) -> Iterator[str]:
@@ -180,21 +180,21 @@ def wrap_line(line: str) -> list[str]:
 
 def json_report(result: LiveResult) -> dict[str, object]:
     """Return the report on a run of `conform live` as a JSON object."""
-    ran = result.ran
+    run = result.ran
     return {
         "result": RESULTS[result.conclusion.exit_code],
-        "topic": ran.topic,
-        "generation": ran.generation,
-        "nodes": ran.nodes,
-        "seed": ran.seed,
-        "seconds": round(ran.seconds, 3),
-        "faults": ran.faults,
+        "topic": run.topic,
+        "generation": run.generation,
+        "nodes": run.nodes,
+        "seed": run.seed,
+        "seconds": round(run.seconds, 3),
+        "faults": run.faults,
         "cause": result.diagnosis.cause if result.cause else None,
         "losses": result.diagnosis.losses,
         "undecided": result.caveats,
-        "problems": ran.problems,
+        "problems": run.problems,
         "evidence": {each.name: _evidence_json(each) for each in result.evidence},
-        **(_program_fields(result) if ran.generation == "program" else {}),
+        **(_program_fields(result) if run.generation == "program" else {}),
         "history": str(result.history),
         "page": str(result.page),
         "judged": {

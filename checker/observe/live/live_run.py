@@ -51,7 +51,9 @@ class LiveSettings:
     """The calls per second of all clients together; 0 for no limit."""
     seed: int = 1
     patience: float = 30
+    """For how many seconds the final writes and reads go on without progress."""
     text: str = ""
+    """A text that is appended to each record's value."""
     plan: FaultPlan | None = None
     awaits_faults: bool = True
     """Whether the clients go on after `seconds`, until each fault has been tried once."""
@@ -123,12 +125,15 @@ async def log_in_and_create_topic(
     """Log in and create the topic; return the generation and a client. Raises CommandError."""
     for each in nodes.in_use:
         await each.check_login()
+    # `doing` names the current stage, for the error message.
     node, doing = nodes.in_use[0], "say which protocol it uses"
     try:
         generation = await detect_generation(node, recorder.topic)
         client = G3(nodes, recorder) if generation == "G3" else G1(nodes, recorder)
-        for each in await client.discover_brokers(node) if isinstance(client, G3) else ():
-            await each.check_login("the cluster advertises it; give --map ADVERTISED=HOST:PORT")
+        if isinstance(client, G3):
+            advice = "the cluster advertises it; give --map ADVERTISED=HOST:PORT"
+            for each in await client.discover_brokers(node):
+                await each.check_login(advice)
         doing = f"create the topic {recorder.topic}"
         await node.ask(ApiKey.CREATE_TOPIC, topic=recorder.topic, bits=BITS)
     except connections.CallError as error:
@@ -141,6 +146,7 @@ async def unless_interrupted(work: Coroutine[Any, Any, Result], watcher: Watcher
     """Return the result of some work, or raise CancelledError if the user interrupts it."""
     task = asyncio.create_task(work)
     try:
+        # `wait` returns the finished tasks first, so this loops until the work is done.
         while not (await asyncio.wait([task], timeout=TICK))[0]:
             if watcher.is_interrupted():
                 raise asyncio.CancelledError
@@ -176,18 +182,18 @@ async def run_live(
         preparing = log_in_and_create_topic(nodes, recorder)
         generation, client = await unless_interrupted(preparing, watcher)
         names = [each.name for each in nodes.in_use]
-        ran = RunFacts(settings.topic, generation, names, settings.seed)
+        facts = RunFacts(settings.topic, generation, names, settings.seed)
         faults = settings.plan.faults if settings.plan else ()
         repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
-        ran.allows_repeats = repeats
+        facts.allows_repeats = repeats
         delivery = "at-least-once" if repeats else "exactly-once"
-        header = {"generation": generation, "nodes": ran.nodes, "seed": ran.seed}
+        header = {"generation": generation, "nodes": facts.nodes, "seed": facts.seed}
         recorder.begin(delivery=delivery, **retention_header(client, settings.retention), **header)
-        await _run_workload(client, settings, watcher, ran)
+        await _run_workload(client, settings, watcher, facts)
         recorder.end()
     finally:
         nodes.close()
-    return ran
+    return facts
 
 
 async def run_with_program(
@@ -203,29 +209,32 @@ async def run_with_program(
         command, nodes, PRODUCERS + CONSUMERS, may_grow=settings.plan is not None
     )
     client = ProgramClient(nodes, recorder, programs)
-    ran = RunFacts(settings.topic, "program", [each.name for each in nodes.in_use], settings.seed)
+    facts = RunFacts(settings.topic, "program", [each.name for each in nodes.in_use], settings.seed)
     try:
         await unless_interrupted(programs.start(), watcher)
-        ran.broker = await unless_interrupted(client.create_topic(), watcher)
-        header = {"generation": ran.generation, "nodes": ran.nodes, "seed": ran.seed}
+        facts.broker = await unless_interrupted(client.create_topic(), watcher)
+        header = {"generation": facts.generation, "nodes": facts.nodes, "seed": facts.seed}
         retention = retention_header(client, settings.retention)
         recorder.begin(delivery="exactly-once", **retention, **header)
-        await _run_workload(client, settings, watcher, ran)
+        await _run_workload(client, settings, watcher, facts)
         recorder.end()
     finally:
         await programs.close()
     faults = settings.plan.faults if settings.plan else ()
-    ran.not_tested = [*NOT_TESTED, "power loss, unless a fault causes one" if faults else "faults"]
+    facts.not_tested = [
+        *NOT_TESTED,
+        "power loss, unless a fault causes one" if faults else "faults",
+    ]
     if programs.hangs:
         requests = counted(programs.hangs, "request")
-        ran.notes.append(f"the client program hung in {requests}, and had to be started again")
+        facts.notes.append(f"the client program hung in {requests}, and had to be started again")
     if programs.extra_error:
         said = f"an extra copy of the client program {programs.extra_error}"
-        ran.notes.append(said)
-        ran.omissions.append(Untested("the full load during faults", said, is_optional=True))
+        facts.notes.append(said)
+        facts.omissions.append(Untested("the full load during faults", said, is_optional=True))
     if command.log.exists():
-        ran.notes.append(f"error output of the client program: {command.log}")
-    return ran
+        facts.notes.append(f"error output of the client program: {command.log}")
+    return facts
 
 
 def retention_header(client: TopicClient, seconds: float | None) -> dict[str, object]:
@@ -236,9 +245,9 @@ def retention_header(client: TopicClient, seconds: float | None) -> dict[str, ob
 
 
 async def _run_workload(
-    client: TopicClient, settings: LiveSettings, watcher: Watcher, ran: RunFacts
+    client: TopicClient, settings: LiveSettings, watcher: Watcher, facts: RunFacts
 ) -> None:
-    """Run the clients, the faults and the final reads, and write what happened into `ran`."""
+    """Run the clients, the faults and the final reads, and write what happened into `facts`."""
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
     faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)
@@ -257,9 +266,10 @@ async def _run_workload(
 
     working = asyncio.create_task(run_and_finish())
     try:
+        # Until the work is done, wake up every tick to check the time and show progress.
         while not (await asyncio.wait([working], timeout=TICK))[0]:
-            ran.is_interrupted = watcher.is_interrupted()
-            if ran.is_interrupted or client.nodes.trouble or faults.left:
+            facts.is_interrupted = watcher.is_interrupted()
+            if facts.is_interrupted or client.nodes.trouble or faults.left:
                 break
             is_waiting = settings.awaits_faults and not (faults.is_round_over or faulting.done())
             if recorder.elapsed >= settings.seconds and not is_waiting:
@@ -273,15 +283,15 @@ async def _run_workload(
         await asyncio.wait([working, faulting])  # a fault under way is undone, whatever happens
     for each in (faulting, working):
         if not each.cancelled():
-            each.result()
-    ran.seconds, ran.faults = recorder.elapsed, dict(faults.done)
-    ran.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
-    ran.gaps = workload.gaps
-    ran.witnesses = faults.witnesses
-    ran.has_fault_plan = settings.plan is not None
+            each.result()  # raises the exception of a task that crashed
+    facts.seconds, facts.faults = recorder.elapsed, dict(faults.done)
+    facts.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
+    facts.gaps = workload.gaps
+    facts.witnesses = faults.witnesses
+    facts.has_fault_plan = settings.plan is not None
     if faults.untried_names and not working.cancelled():
         said = f"no turn came for {', '.join(faults.untried_names)}: give more --seconds"
-        ran.gaps.append(Untested("the faults", said))
+        facts.gaps.append(Untested("the faults", said))
 
 
 def _progress_line(stage: str, recorder: HistoryRecorder, fault: str) -> str:

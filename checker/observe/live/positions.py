@@ -21,10 +21,12 @@ BEGINNING: Position = (0, 0)
 MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
 """Tags of Erlang's external term format."""
 TOKEN = Struct(">BIIHQ")
+"""A G3 token: version, checksum of the topic, issuing range, source and offset."""
 
 
 def encode_cursor(topic: str, positions: Mapping[int, Position]) -> str:
     """Encode positions, keyed by range number, as a G1 cursor."""
+    # The cursor is the Erlang map `{topic, range} => {source, offset}`, in Base64.
     name = PAIR + BINARY + BYTES.write(topic.encode(errors="surrogateescape"))
     pairs = (
         name + _encode_integer(number) + PAIR + _encode_integer(source) + _encode_integer(offset)
@@ -41,7 +43,7 @@ def decode_cursor(cursor: str) -> dict[int, Position] | None:
         _expect(term, MAP)
         for _ in range(U32.read(term)):
             _expect(term, PAIR + BINARY)
-            BYTES.read(term)
+            BYTES.read(term)  # skip the topic's name
             number = _read_integer(term)
             _expect(term, PAIR)
             positions[number] = _read_integer(term), _read_integer(term)

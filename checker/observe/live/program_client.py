@@ -34,6 +34,7 @@ class ProgramClient(clients.TopicClient):
         super().__init__(nodes, recorder)
         self._programs = programs
         self._rests_until: dict[LiveNode, float] = {}
+        """Until when each node is avoided, because it has failed a call."""
 
     async def create_topic(self) -> str:
         """Create the topic, and check that each node serves it. Raises CommandError.

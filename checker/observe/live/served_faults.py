@@ -45,6 +45,7 @@ def fault_plan(cluster: ServedCluster, programs: Collection[str]) -> FaultPlan:
         _fail_over(cluster, broker, [other for other in brokers if other != broker])
 
     def recover(_node: str) -> None:
+        """Undo any fault, by resuming and starting all nodes."""
         try:
             cluster.resume(*nodes)
             cluster.start(*nodes)
@@ -76,9 +77,11 @@ def _fail_over(cluster: ServedCluster, primary: str, followers: list[str]) -> No
     """
 
     def leave_alone() -> bool:
+        """If the broker is the primary, pause its followers and return True. Otherwise roll."""
         heads = cluster.heads()
         if heads and heads[0].primary.broker == primary:
             cluster.pause(*followers)
+            # The segment may have rolled just before the pause.
             if cluster.heads() == heads:
                 return True
             cluster.resume(*followers)
@@ -99,6 +102,8 @@ def _fail_over(cluster: ServedCluster, primary: str, followers: list[str]) -> No
 
 
 def _action(inject: Callable[[str], None]) -> Action:
+    """Wrap a blocking function of a node's name as a fault's action, which runs in a thread."""
+
     async def act(variables: Mapping[str, str]) -> None:
         try:
             await asyncio.to_thread(inject, variables["NODE"])

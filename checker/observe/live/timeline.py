@@ -51,7 +51,8 @@ def note_fault(spans: list[FaultSpan], line: Fields) -> None:
         spans.append(FaultSpan(line["fault"], line["node"], seconds, seconds, ""))
     else:
         named = line["fault"], line["node"]
-        at = next(at for at in reversed(range(len(spans))) if spans[at][:2] == named)
+        newest_first = reversed(range(len(spans)))
+        at = next(at for at in newest_first if (spans[at].name, spans[at].node) == named)
         undo_began = line["undo_time"] / 1000 if "undo_time" in line else None
         do_ended = line["done_time"] / 1000 if "done_time" in line else None
         spans[at] = spans[at]._replace(
@@ -120,44 +121,48 @@ class Timeline:
                     under_way[line["invoke"]] = line
                     self._note_start(number, line)
                 elif outcome is not None:
-                    asked = under_way.pop(line[outcome])
-                    self._count_call(asked, outcome, line)
-                    self._note_end(number, asked, outcome, line)
+                    call = under_way.pop(line[outcome])
+                    self._count_call(call, outcome, line)
+                    self._note_end(number, call, outcome, line)
                 elif "fault" in line:
                     self._note_fault(number, line)
 
-    def _count_call(self, asked: Fields, outcome: str, answer: Fields) -> None:
+    def _count_call(self, call: Fields, outcome: str, answer: Fields) -> None:
         """Count a finished call in its time bucket, with its latency or its error."""
         bucket = min(self.buckets - 1, int(answer["time"] / 1000 / self.seconds * self.buckets))
         self.calls[outcome][bucket] += 1
         if outcome == "ok":
-            self.latencies[asked["op"], bucket].append(answer["time"] - asked["time"])
+            self.latencies[call["op"], bucket].append(answer["time"] - call["time"])
         else:
-            self.errors[asked["op"], outcome, answer["error"]] += 1
+            self.errors[call["op"], outcome, answer["error"]] += 1
 
     def _tracked_records_in(self, line: Fields) -> Iterator[RecordLife]:
         """Yield the `RecordLife` of each anomaly whose record occurs in this history line."""
-        for record in line.get("records", ()) if self.lives else ():
-            yield from self._by_value.get(record["value"], ())
+        if self.lives:
+            for record in line.get("records", ()):
+                yield from self._by_value.get(record["value"], ())
 
-    def _note_start(self, number: int, asked: Fields) -> None:
+    def _note_start(self, number: int, call: Fields) -> None:
         """When a send or commit begins, add it to the events of each anomaly that it concerns."""
-        for life in self._tracked_records_in(asked):
-            said = f"{asked['client']} sends it to {asked['node']}"
-            life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
-        for life in self._by_line.get(number, ()) if "cursor" in asked else ():
-            said = f"{asked['client']} commits {asked['cursor']} through {asked['node']}"
-            life.moments.append(RecordEvent(number, asked["time"] / 1000, said))
+        for life in self._tracked_records_in(call):
+            text = f"{call['client']} sends it to {call['node']}"
+            life.moments.append(RecordEvent(number, call["time"] / 1000, text))
+        if "cursor" in call:
+            for life in self._by_line.get(number, ()):
+                text = f"{call['client']} commits {call['cursor']} through {call['node']}"
+                life.moments.append(RecordEvent(number, call["time"] / 1000, text))
 
-    def _note_end(self, number: int, asked: Fields, outcome: str, answer: Fields) -> None:
+    def _note_end(self, number: int, call: Fields, outcome: str, answer: Fields) -> None:
         """Add the end of a call to the timelines of the anomalies that it concerns."""
         seconds = answer["time"] / 1000
-        for life in self._tracked_records_in(asked):
+        for life in self._tracked_records_in(call):
             error = f" ({answer['error']})" if "error" in answer else ""
             life.moments.append(RecordEvent(number, seconds, ENDS[outcome] + error))
-        if asked["op"] == "produce":
+        if call["op"] == "produce":
             return
-        who = f"{asked['client']} through {asked['node']}"
+        who = f"{call['client']} through {call['node']}"
+        # A read is listed if the anomaly cites its line, or if it is one of the record's first
+        # deliveries. A `RecordLife` is not hashable, so its `id` is the key.
         copies = Counter(map(id, self._tracked_records_in(answer)))
         named = self._by_line.get(number, [])
         lives = {id(each): each for each in (*self._tracked_records_in(answer), *named)}
@@ -166,20 +171,21 @@ class Timeline:
             life.deliveries += bool(copies[id(life)]) and not is_named
             if is_named or life.deliveries <= DELIVERIES:
                 is_seen = any(each.spot.line == number for each in life.anomaly.sightings.values())
-                said = f"{who} {_answer_in_words(answer, copies[id(life)])}"
-                moment = RecordEvent(number, seconds, said, "anomaly" if is_seen else "")
+                text = f"{who} {_answer_in_words(answer, copies[id(life)])}"
+                moment = RecordEvent(number, seconds, text, "anomaly" if is_seen else "")
                 life.moments.append(moment)
 
     def _note_fault(self, number: int, line: Fields) -> None:
         """Record the start or the end of a fault."""
         note_fault(self.faults, line)
-        said = f"fault {line['phase']}s: {line['fault']} {line['node']}"
-        self._fault_moments.append(RecordEvent(number, line["time"] / 1000, said, "fault"))
+        text = f"fault {line['phase']}s: {line['fault']} {line['node']}"
+        self._fault_moments.append(RecordEvent(number, line["time"] / 1000, text, "fault"))
 
     def _add_faults(self, life: RecordLife) -> None:
         """Add to a record's events the first few faults between its sending and its anomaly."""
         first = min((each.line for each in life.moments), default=0)
         before = sum(each.line < first for each in self._fault_moments)
+        # Starts and ends alternate. After an odd number, a fault is on, so include its start.
         since = self._fault_moments[before - before % 2 :]
         life.moments += [each for each in since if each.line < life.anomaly.line][: 2 * DELIVERIES]
         life.moments.sort()

@@ -20,6 +20,7 @@ from malachi_model.checker.support.verdicts import Untested
 KEYS = tuple(f"key {number}" for number in range(8))
 PRODUCERS, CONSUMERS = 6, 2
 BATCHES, PAGES, LARGEST_PAGE = (1, 1, 2, 3), (5, 100, 1000), 1000
+"""The batch sizes and the page sizes to draw from, and the page size of the final reads."""
 
 
 class Workload:
@@ -64,11 +65,13 @@ class Workload:
         return partial(self._produce, f"producer {number}")
 
     def _consumer_job(self, number: int) -> Job:
+        """Return a consumer's job. An extra consumer gets a reader that makes no final read."""
         if number <= CONSUMERS:
             return partial(self._consume, self._consumers[number - 1])
         return partial(self._consume, self._client.new_reader(f"consumer {number}"))
 
     def _group_job(self, _: int) -> Job:
+        """Return a job that reads in the consumer group, as a new member each time."""
         turns = count(1)
         return lambda: self._client.consume_in_group(
             f"member {next(turns)}", self._random.choice(PAGES)
@@ -84,7 +87,8 @@ class Workload:
         In protocol G1, a refusal proves that nothing was stored only if the batch has one key.
         """
         random = self._random
-        size, is_mixed = random.choice(BATCHES), not random.randrange(4)
+        size = random.choice(BATCHES)
+        is_mixed = random.randrange(4) == 0
         keys = random.choices(KEYS, k=size) if is_mixed else [random.choice(KEYS)] * size
         await self._send(name, "record", keys)
 
@@ -166,13 +170,14 @@ class Workload:
 
         Return whether the reader is at the end: it has all of them, or its last pages were empty.
         """
-        most, is_empty, deadline = 0, False, monotonic() + self._patience
+        received, is_empty, deadline = 0, False, monotonic() + self._patience
         while not awaited <= reader.got:
             if monotonic() > deadline:
                 return is_empty
             is_empty = await self._read_next(reader)
-            if most < len(reader.got) <= self._sent:
-                most, deadline = len(reader.got), monotonic() + self._patience
+            # Progress extends the deadline, unless the reader gets more values than were sent.
+            if received < len(reader.got) <= self._sent:
+                received, deadline = len(reader.got), monotonic() + self._patience
             else:
                 await asyncio.sleep(REST)
         return True
@@ -188,6 +193,7 @@ class Workload:
             name, before = reader.name, len(reader.got)
             if await self._read_next(reader, is_final=True):
                 return
+            # A reader takes a new name when it has to start over, and is then far from the end.
             is_at_end = reader.name == name
             if before < len(reader.got) <= self._sent:
                 deadline = monotonic() + self._patience

@@ -3,6 +3,9 @@
 The reference identifies a broker by a string. So each such name is replaced by a string, the same
 in all files. The first broker on a node gets the node's name, so that its store's events may name
 either the broker or the node.
+
+For example, `["store", "m@host1"]` becomes `"m@host1"`. A second broker on that node gets the whole
+JSON text of its name.
 """
 
 import json
@@ -31,28 +34,32 @@ class BrokerNames:
     def __init__(self, report: LogReport) -> None:
         self._report = report
         self._known: dict[str, str] = {}
+        """The string that replaces each structured name, by the name's JSON text."""
         self._taken: set[str] = set()
+        """The nodes whose name a broker has got."""
         self._shared: set[str] = set()
         """The nodes that have several brokers."""
         self._stores: set[str] = set()
         """The store names that events gave as plain strings."""
-        self._is_met = False
+        self._found_structured_name = False
 
     def rewrite_event(self, line: Line) -> bool:
         """Replace an event's structured broker names with strings, in place.
 
         Returns whether it found such a name outside the field `node`.
         """
-        self._is_met, kind = False, KIND_OF[line["event"]]
+        self._found_structured_name = False
+        kind = KIND_OF[line["event"]]
         if type(node := line.get("node", "")) is not str:
             line["node"] = self._assign_name(node)
-            self._is_met = False  # a frontend's name has no bearing on placement
+            self._found_structured_name = False  # a frontend's name has no bearing on placement
         elif kind in STORE_KINDS and node not in self._stores and len(self._stores) < KEPT:
             self._stores.add(node)
             self._check_shared_node(node)
-        for key in () if kind == "read" or kind in STORE_KINDS else FIELDS:
-            if key in line:
-                self._rename_in_term(line[key])
+        if kind != "read" and kind not in STORE_KINDS:
+            for key in FIELDS:
+                if key in line:
+                    self._rename_in_term(line[key])
         for key in ("before", "after", "state"):
             if key in line:
                 self._rename_in_stamp(line[key])
@@ -60,16 +67,17 @@ class BrokerNames:
             if type(effect) is dict:
                 self._rename_in_term(effect.get("request"))
                 self._rename_in_stamp(effect.get("view"))
-        return self._is_met
+        return self._found_structured_name
 
     def _rename_in_stamp(self, stamp: Any) -> None:  # noqa: ANN401 # any JSON value
         """Replace the broker names in a logged state, in place."""
-        for one in as_list(stamp.get("ranges")) if type(stamp) is dict else ():
-            if type(one) is dict:
-                for row in (one.get("head"), *as_list(one.get("segments"))):
+        for range_state in as_list(stamp.get("ranges")) if type(stamp) is dict else ():
+            if type(range_state) is dict:
+                # A segment's row ends with its replicas. The third item of a roll is its primary.
+                for row in (range_state.get("head"), *as_list(range_state.get("segments"))):
                     if type(row) is list and row:
                         self._rename_in_list(row[-1])
-                if roll := as_list(one.get("roll")):
+                if roll := as_list(range_state.get("roll")):
                     roll[2:3] = map(self._assign_name, roll[2:3])
 
     def _rename_in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
@@ -85,17 +93,17 @@ class BrokerNames:
 
     def _rename_in_object(self, term: Line) -> None:
         """Replace the broker names in the fields of a JSON object, in place."""
-        for key, each in term.items():
-            if type(each) is not list and type(each) is not dict:
+        for key, value in term.items():
+            if type(value) is not list and type(value) is not dict:
                 continue
             if key == "primary":
-                term[key] = self._assign_name(each)
+                term[key] = self._assign_name(value)
             elif key in {"replica_set", "brokers"}:
-                self._rename_in_list(each)
+                self._rename_in_list(value)
             elif key in {"attributes", "broker_attributes"}:
-                term[key] = self._key_by_broker(each)
+                term[key] = self._key_by_broker(value)
             elif key != "records":
-                self._rename_in_term(each)
+                self._rename_in_term(value)
 
     def _key_by_broker(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
         """Convert (broker, value) pairs to a dict by broker name, unless they are malformed."""
@@ -117,15 +125,16 @@ class BrokerNames:
         """Return the string that replaces a structured broker name, or any other value as it is."""
         if not term or not isinstance(term, list | dict):
             return term
-        self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
-        if whole not in self._known and len(self._known) < KEPT:
-            node = node_of(term) or whole
-            self._known[whole] = whole if node in self._taken else node
+        self._found_structured_name = True
+        full_name = json.dumps(term, sort_keys=True, ensure_ascii=False)
+        if full_name not in self._known and len(self._known) < KEPT:
+            node = node_of(term) or full_name
+            self._known[full_name] = full_name if node in self._taken else node
             if node in self._taken:
                 self._shared.add(node)
                 self._check_shared_node(node)
             self._taken.add(node)
-        return self._known.get(whole, whole)
+        return self._known.get(full_name, full_name)
 
     def _check_shared_node(self, node: str) -> None:
         """Report an ambiguous log if a store is named only by a node that has several brokers."""

@@ -3,6 +3,15 @@
 A logged state is called a stamp. The arguments and answers of unlogged calls are unknown. Tables
 say which parts of the state each kind of call can change, and how. If the stamps reveal everything
 that a call depends on, the reference is run on it.
+
+For example, one event leaves a range's offset counter at 5, and the next finds it at 8. If produce
+calls are not logged, one of them may have done that. If every call is logged, it is a violation.
+
+The stamp of a range has the frontend's own fields first (`stamp[:HELD]`): the next offset
+(`counter`), the next segment number (`sequence`), the active segment (`head`), the segment that it
+has to fence and seal (`roll`), the fence whose answer it awaits (`fence`), and whether it has yet
+to learn the range's end (`unrecovered`). The rest (`stamp[HELD:]`) is from its view, the cached
+metadata: the range's keys and state (`block`), and its `segments`.
 """
 
 from collections import OrderedDict
@@ -74,13 +83,20 @@ These are the calls that can change a frontend's state.
 REFRESH = len(KINDS["refresh"])
 """[RFR-3] The number of consecutive calls that make up one refresh of a frontend's view."""
 DROP = LoggedCall("drop_stale_active_segments", {}, (), UNSAID, "raft")
+"""The last call of a refresh, which drops the active segments that the new view has closed."""
 ALL = frozenset(SETS)
+"""The kinds of calls that change a running frontend."""
 Counts = Mapping[str, float]
-Broken = tuple[str, Mismatch, EventPlace]
-"""A change between two logged states of a frontend that no unlogged call explains.
+"""A number of unlogged calls for each kind."""
 
-It holds the name of the changed part, the mismatch, and the event that logged the earlier state.
-"""
+
+class UnexplainedChange(NamedTuple):
+    """A change between two logged states of a frontend that no unlogged call explains."""
+
+    field: str
+    mismatch: Mismatch
+    earlier: EventPlace
+    """The event that logged the earlier state."""
 
 
 class UnloggedCalls(NamedTuple):
@@ -102,191 +118,229 @@ def unlogged_calls(kinds: frozenset[str]) -> UnloggedCalls:
     return UnloggedCalls(ALL - kinds, *parts)
 
 
-def calls_between(last: Counts, now: Counts, may: UnloggedCalls) -> Counts:
+def calls_between(last: Counts, now: Counts, unlogged: UnloggedCalls) -> Counts:
     """Count the unlogged calls of each kind between two events, with `inf` for unknown."""
-    made = {}
-    for kind in may.kinds:
+    call_counts = {}
+    for kind in unlogged.kinds:
+        # Events give running totals. If one is missing or has gone down, the number is unknown.
         if number := now.get(kind, inf) - last.get(kind, -inf):
-            made[kind] = number if number > 0 else inf
-    return made
+            call_counts[kind] = number if number > 0 else inf
+    return call_counts
 
 
 def unexplained_field(
-    last: RangeStamp, now: RangeStamp, may: UnloggedCalls, *, has_view: bool
+    last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls, *, has_view: bool
 ) -> str | None:
-    """Return the first part of a range's state whose change no unlogged call explains, or None."""
+    """Return the first part of a range's state whose change no unlogged call explains, or None.
+
+    `has_view` says that no logged call installed a view between the two states.
+    """
     if last[:HELD] != now[:HELD]:
         for part, old, new in zip(FIELDS, last, now, strict=False):
-            if old != new and not can_change_field(part, last, now, may):
+            if old != new and not can_change_field(part, last, now, unlogged):
                 return part
-    if not has_view or last[HELD:] == now[HELD:] or may.kinds & {"refresh", "heal"}:
+    # A refresh or a heal can change the view in any way.
+    if not has_view or last[HELD:] == now[HELD:] or unlogged.kinds & {"refresh", "heal"}:
         return None
+    # An admin call can create a range, or seal it by a split or a merge.
     retired = last.block and replace(last.block, state=State.SEALED)
-    if last.block != now.block and not ("admin" in may.kinds and retired in {None, now.block}):
+    if last.block != now.block and not ("admin" in unlogged.kinds and retired in {None, now.block}):
         return "block"
-    return None if "produce" in may.kinds or can_change_segments(last, now, may) else "segments"
+    return (
+        None
+        if "produce" in unlogged.kinds or can_change_segments(last, now, unlogged)
+        else "segments"
+    )
 
 
-def can_change_field(part: str, last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
+def can_change_field(part: str, last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls) -> bool:
     """Return whether unlogged calls can explain the change to one part of a range's state."""
     old, new = getattr(last, part), getattr(now, part)
     match part:
         case "counter":
-            return new is not None and (part in may.sets or can_change_counter(last, now, may))
+            return new is not None and (
+                part in unlogged.sets or can_change_counter(last, now, unlogged)
+            )
         case "sequence":
-            is_seeded = now.counter is not None or not may.kinds.isdisjoint(SEQUENCING)
+            is_seeded = now.counter is not None or not unlogged.kinds.isdisjoint(SEQUENCING)
             is_higher = new is not None and (old is None or new > old)
-            return part in may.raises and is_higher and is_seeded
+            return part in unlogged.raises and is_higher and is_seeded
         case "head" if new:
+            # A heal changes only the replicas. A produce opens a segment, and uses up its number.
             is_moved = old and replace(old, replica_set=new.replica_set) == new
-            is_opened = part in may.sets and (now.sequence or 0) > new.id.seq
-            return is_opened or (is_moved and "heal" in may.kinds)
+            is_opened = part in unlogged.sets and (now.sequence or 0) > new.id.seq
+            return is_opened or (is_moved and "heal" in unlogged.kinds)
         case "roll" if new:
-            return can_change_roll(old, new, may) and (now.sequence or 0) > new.segment_id.seq
+            return can_change_roll(old, new, unlogged) and (now.sequence or 0) > new.segment_id.seq
         case "fence":
-            return can_change_fence(last, now, may)
+            return can_change_fence(last, now, unlogged)
         case _:
-            return part in may.sets or (part in may.clears and not new)
+            return part in unlogged.sets or (part in unlogged.clears and not new)
 
 
-def can_change_roll(old: Roll | None, new: Roll, may: UnloggedCalls) -> bool:
+def can_change_roll(old: Roll | None, new: Roll, unlogged: UnloggedCalls) -> bool:
     """[ROL-13, ROL-17] Return whether unlogged calls can turn the pending roll `old` into `new`.
 
     A pending roll is a fence that the frontend still owes. Sending the fence adds the send time to
     the roll. A pending roll is never replaced by another.
     """
-    if "roll" not in may.kinds:
-        return "roll" in may.sets and new.fence_sent_at is None
-    if old is None or "roll" in may.clears or "roll" in may.sets:
+    if "roll" not in unlogged.kinds:
+        # Sending the fence would have been logged, so a new roll must still be unsent.
+        return "roll" in unlogged.sets and new.fence_sent_at is None
+    if old is None or "roll" in unlogged.clears or "roll" in unlogged.sets:
         return True
     return new.fence_sent_at is not None and replace(old, fence_sent_at=new.fence_sent_at) == new
 
 
-def can_change_fence(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
+def can_change_fence(last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls) -> bool:
     """[ROL-17, ROL-22] Return whether unlogged calls can change the awaited fence as logged.
 
     The frontend begins to wait for a fence's answer when it marks the pending roll as sent. While
     that roll stays pending, only `forget_fence` ends the wait.
     """
     roll, fence = now.roll, now.fence
-    if "roll" not in may.kinds:
+    if "roll" not in unlogged.kinds:
         is_owed = roll and last.fence and roll.segment_id == last.fence.segment_id
-        return not fence and "fence" in may.clears and (not is_owed or "roll" in may.sets)
+        return not fence and "fence" in unlogged.clears and (not is_owed or "roll" in unlogged.sets)
     if fence and roll and roll.fence_sent_at is not None:
         return fence == Fencing(roll.segment_id, roll.fence_sent_at)
-    return not fence or "roll" in may.clears or "roll" in may.sets
+    return not fence or "roll" in unlogged.clears or "roll" in unlogged.sets
 
 
-def can_change_counter(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
+def can_change_counter(last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls) -> bool:
     """[ROL-44] Return whether unlogged calls can explain a change of a range's offset counter.
 
     They may raise it, or set it to the end offset of a segment that was closed: the former head, or
     the segment of a pending roll.
     """
     closed = {last.head.id} if last.head and not now.head else set()
-    if "heal" in may.kinds and last.roll and last.roll != now.roll:
+    if "heal" in unlogged.kinds and last.roll and last.roll != now.roll:
         closed.add(last.roll.segment_id)
-    if may.kinds >= {"roll", "heal"} or (closed and "refresh" in may.kinds):
+    # In the next two cases, a segment may have been closed at an end that the stamp does not show.
+    if unlogged.kinds >= {"roll", "heal"} or (closed and "refresh" in unlogged.kinds):
         return True
     listed = dict(now.segments)
     if not closed <= listed.keys():
         return True
-    floors = {last.counter, *(edge_of(listed[each]) for each in closed)}
-    if "counter" not in may.raises:
-        return now.counter in floors
-    is_free = last.counter is None or now.head is None
-    return is_free or any(each is not None and each <= (now.counter or 0) for each in floors)
+    known_values = {last.counter, *(edge_of(listed[each]) for each in closed)}
+    if "counter" not in unlogged.raises:
+        return now.counter in known_values
+    # A recovery may have run. With an active segment, it can only raise the counter.
+    may_be_reset = last.counter is None or now.head is None
+    return may_be_reset or any(
+        each is not None and each <= (now.counter or 0) for each in known_values
+    )
 
 
-def can_change_segments(last: RangeStamp, now: RangeStamp, may: UnloggedCalls) -> bool:
+def can_change_segments(last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls) -> bool:
     """Return whether unlogged seals and deletions explain how a view's list of segments changed."""
     known = dict(last.segments)
-    for each, new in now.segments:
-        old = known.get(each, new)
-        opened = old is not new and old != new and replace(new, state=State.ACTIVE, length=None)
-        if opened and not ("seal" in may.kinds and old == opened):
-            return False
-    was, top = ([each for each, _ in one.segments[-1:]] for one in (last, now))
-    return top == was or ("admin" in may.kinds and top < was)
+    for segment_id, new in now.segments:
+        old = known.get(segment_id, new)
+        if old is not new and old != new:
+            before_seal = replace(new, state=State.ACTIVE, length=None)
+            if not ("seal" in unlogged.kinds and old == before_seal):
+                return False
+
+    # A stamp need not list every segment, but it always has the newest. That may be deleted.
+    old_newest = [segment_id for segment_id, _ in last.segments[-1:]]
+    newest = [segment_id for segment_id, _ in now.segments[-1:]]
+    return newest == old_newest or ("admin" in unlogged.kinds and newest < old_newest)
 
 
-def segments_in_use(one: RangeStamp) -> list[vocabulary.SegmentId]:
+def segments_in_use(stamp: RangeStamp) -> list[vocabulary.SegmentId]:
     """Return the ids of a range's head segment and of those whose fence is pending or awaited."""
-    owed = [each.segment_id for each in (one.roll, one.fence) if each]
-    return [one.head.id, *owed] if one.head else owed
+    owed = [each.segment_id for each in (stamp.roll, stamp.fence) if each]
+    return [stamp.head.id, *owed] if stamp.head else owed
 
 
-def field_mismatch(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
-    """Return the mismatch for the field `part` of a range's logged state; `due` was expected."""
-    allowed, observed = (stamps.encode_range(range_id, each)[part] for each in (due, now))
+def field_mismatch(range_id: RangeId, part: str, expected: RangeStamp, now: RangeStamp) -> Mismatch:
+    """Return the mismatch for one field of a range's logged state."""
+    allowed, observed = (stamps.encode_range(range_id, each)[part] for each in (expected, now))
     return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
 
 
 def unreachable_mismatch(
-    range_id: RangeId, front: Frontend, now: RangeStamp, may: UnloggedCalls
+    range_id: RangeId, frontend: Frontend, now: RangeStamp, unlogged: UnloggedCalls
 ) -> Mismatch | None:
-    """Return a mismatch if unlogged calls cannot lead from `front` to `now`, ignoring the view."""
-    due = RangeStamp._make(stamps.local_fields(front, range_id) + now[HELD:])
-    if "roll" in may.kinds:
-        due = due._replace(fence=now.fence)  # it may have been sent before the reference ran
-    part = unexplained_field(due, now, may, has_view=False)
-    return None if part is None else field_mismatch(range_id, part, due, now)
+    """Return a mismatch if unlogged calls cannot lead from `frontend` to `now`, views aside."""
+    expected = RangeStamp._make(stamps.local_fields(frontend, range_id) + now[HELD:])
+    if "roll" in unlogged.kinds:
+        expected = expected._replace(
+            fence=now.fence
+        )  # it may have been sent before the reference ran
+    part = unexplained_field(expected, now, unlogged, has_view=False)
+    return None if part is None else field_mismatch(range_id, part, expected, now)
 
 
 def refresh_mismatch(
-    range_id: RangeId, held: RangeStamp, now: RangeStamp, may: UnloggedCalls
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls
 ) -> Mismatch | None:
-    """Return a mismatch if no refresh leads from the range state `held` to `now`, else None.
+    """Return a mismatch if no refresh leads from the range state `last` to `now`, else None.
 
-    The refresh installs the view that `now` shows. The unlogged calls in `may` can follow it.
+    The refresh installs the view that `now` shows. The unlogged calls in `unlogged` can follow it.
     """
-    front = frontend_of(Stamp({range_id: RangeStamp._make(held[:HELD] + now[HELD:])}, {}, None))
-    found = judge_call([front], DROP, lambda one: unreachable_mismatch(range_id, one, now, may))
-    return found if isinstance(found, Mismatch) else None
+    frontend = frontend_of(Stamp({range_id: RangeStamp._make(last[:HELD] + now[HELD:])}, {}, None))
+    mismatch = judge_call(
+        [frontend], DROP, lambda after: unreachable_mismatch(range_id, after, now, unlogged)
+    )
+    return mismatch if isinstance(mismatch, Mismatch) else None
 
 
 def seals_mismatch(
-    range_id: RangeId, last: RangeStamp, now: RangeStamp, may: UnloggedCalls
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls
 ) -> Mismatch | None:
     """Return a mismatch if unlogged seals cannot lead from the range state `last` to `now`.
 
-    The other unlogged calls in `may` can follow the seals.
+    The other unlogged calls in `unlogged` can follow the seals.
     """
-    front, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
-    for each, segment in now.segments:
+    frontend, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
+    for segment_id, segment in now.segments:
         edge = edge_of(segment)
-        if edge is not None and each in known and known[each].length is None:
-            roll = Roll(range_id, each, Broker("any"), segment.start_offset)
-            front, _ = rolling.record_seal(
-                front, roll, edge, ByteSize(0), Millis(0), lambda view, _: (view, Ok())
+        # The segment was active and is now sealed, so replay that seal.
+        if edge is not None and segment_id in known and known[segment_id].length is None:
+            roll = Roll(range_id, segment_id, Broker("any"), segment.start_offset)
+            frontend, _ = rolling.record_seal(
+                frontend, roll, edge, ByteSize(0), Millis(0), lambda view, _: (view, Ok())
             )
-    return unreachable_mismatch(range_id, front, now, may)
+    return unreachable_mismatch(range_id, frontend, now, unlogged)
 
 
 def replay_unlogged(
-    range_id: RangeId, last: RangeStamp, now: RangeStamp, made: Counts, journal: int | None
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, call_counts: Counts, journal: int | None
 ) -> Mismatch | None:
     """Replay the unlogged refreshes or seals between two logged states of a range.
 
     Returns a mismatch if the reference cannot reach `now` from `last` that way. Returns None if it
-    can, or if the states do not show enough to replay them. `made` counts the unlogged calls of
-    each kind.
+    can, or if the states do not show enough to replay them. `call_counts` counts the unlogged
+    calls of each kind.
     """
-    held = segments_in_use(last)
-    if not held or last == now or "produce" in made:
+    in_use = segments_in_use(last)
+    if not in_use or last == now or "produce" in call_counts:
         return None
-    others = unlogged_calls(ALL.difference(made) | {"refresh"})
-    if "refresh" not in made:
-        is_sealing = "seal" in made and "heal" not in made and last.segments != now.segments
+    others = unlogged_calls(ALL.difference(call_counts) | {"refresh"})
+    if "refresh" not in call_counts:
+        is_sealing = (
+            "seal" in call_counts and "heal" not in call_counts and last.segments != now.segments
+        )
         return seals_mismatch(range_id, last, now, others) if is_sealing else None
-    is_alone = made["refresh"] == REFRESH and "view" not in others.sets and journal is not None
-    if is_alone and dict(now.segments).keys() >= set(held):
+    # If exactly one refresh changed the view, then `now` shows the view that it installed.
+    is_single_refresh = (
+        call_counts["refresh"] == REFRESH and "view" not in others.sets and journal is not None
+    )
+    if is_single_refresh and dict(now.segments).keys() >= set(in_use):
         return refresh_mismatch(range_id, last, now, others)
     # Only a refused heal can leave a stale head behind, and then the journal holds its command.
-    if last[HELD:] == now[HELD:] or not (now.head or now.roll) or ("heal" in made and journal != 0):
+    if (
+        last[HELD:] == now[HELD:]
+        or not (now.head or now.roll)
+        or ("heal" in call_counts and journal != 0)
+    ):
         return None
-    if "roll" in made:
+    if "roll" in call_counts:
         now = now._replace(roll=None)  # a sweep may ask for any segment
+    # A refresh drops stale segments, so one more must change nothing. If the earlier state was
+    # stale already, these calls are not to blame.
     stale = refresh_mismatch(range_id, now, now, unlogged_calls(ALL))
     return None if stale and refresh_mismatch(range_id, last, last, unlogged_calls(ALL)) else stale
 
@@ -306,9 +360,9 @@ class LastRangeState:
     counts: Counts
 
 
-def parse_unlogged(told: Term) -> Counts:
+def parse_unlogged(term: Term) -> Counts:
     """Parse an event's `unlogged` field: the number of unlogged calls of each kind."""
-    given = fields(told, "unlogged")
+    given = fields(term, "unlogged")
     for kind in given:
         if kind not in KINDS:
             raise MalformedError(f"in unlogged, {unknown('kind of event', kind, KINDS)}")
@@ -327,85 +381,104 @@ class LastStamps:
         """
         self._counts: Counts = {}
         self._journal: tuple[int, EventPlace] | None = None
+        """The journal's last logged length, with its event."""
         self._sealed: tuple[float, RangeId] | None = None
         """The count of unlogged seal calls, and the range that the last one must have sealed.
 
         It is kept so that one seal call cannot explain changes in two ranges.
         """
 
-    def compare_stamp(self, event: LogEvent, before: Stamp, learned: set[RangeId]) -> Broken | None:
+    def compare_stamp(
+        self, event: LogEvent, before: Stamp, learned: set[RangeId]
+    ) -> UnexplainedChange | None:
         """Check the state `before` a call against the frontend's last logged state.
 
         Returns the first change that no unlogged call explains, or None. `learned` are the ranges
         whose end offsets the frontend knows.
         """
-        may, counted = unlogged_calls(event.header.kinds), self._counts
-        if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
-            self._counts = parse_unlogged(told)
+        unlogged, earlier_counts = unlogged_calls(event.header.kinds), self._counts
+        if unlogged.kinds and (logged_counts := event.fields.get("unlogged", {})) != earlier_counts:
+            self._counts = parse_unlogged(logged_counts)
         for range_id, now in before.ranges.items():
             known = self._ranges.get(range_id)
             if known is None or known.stamp is now:
                 continue
-            made = calls_between(known.counts, self._counts, may)
-            for found in self._mismatches(event, range_id, before, made, range_id in learned):
-                return found.clause, mention_unlogged(found, made), known.place
+            call_counts = calls_between(known.counts, self._counts, unlogged)
+            for mismatch in self._mismatches(
+                event, range_id, before, call_counts, range_id in learned
+            ):
+                return UnexplainedChange(
+                    mismatch.clause, mention_unlogged(mismatch, call_counts), known.place
+                )
         if self._journal is None or before.journal is None:
             return None
-        held, place = self._journal
-        if before.journal == held and counted is self._counts:
+        last_length, place = self._journal
+        if before.journal == last_length and earlier_counts is self._counts:
             return None
-        made = calls_between(counted, self._counts, may)
-        least, most = journal_bounds(event, held, made)
+        call_counts = calls_between(earlier_counts, self._counts, unlogged)
+        least, most = journal_bounds(event, last_length, call_counts)
         if least <= before.journal <= most:
             return None
         allowed = f"{least} or more" if before.journal < least else f"{most} at most"
-        found = Mismatch("before the call, the length of the journal", allowed, before.journal)
-        return "journal", mention_unlogged(found, made), place
+        mismatch = Mismatch("before the call, the length of the journal", allowed, before.journal)
+        return UnexplainedChange("journal", mention_unlogged(mismatch, call_counts), place)
 
     def _mismatches(
-        self, event: LogEvent, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
+        self,
+        event: LogEvent,
+        range_id: RangeId,
+        before: Stamp,
+        call_counts: Counts,
+        is_learned: bool,
     ) -> Iterator[Mismatch]:
         """Yield the changes to a range's state that no unlogged call explains.
 
         The `clause` of each mismatch holds the name of the changed part, not a clause id.
         """
         known, now = self._ranges[range_id], before.ranges[range_id]
-        last, may = known.stamp, unlogged_calls(ALL.difference(made))
+        last, unlogged = known.stamp, unlogged_calls(ALL.difference(call_counts))
         has_view = known.views == self._views
-        if not has_view or (event.header.brings_views and "view" in may.sets):
-            may = may._replace(kinds=may.kinds | {"refresh"})  # another view may have come
-        if part := unexplained_field(last, now, may, has_view=has_view):
-            found = field_mismatch(range_id, part, last, now)
-            allowed: Any = f"{found.allowed} or more" if part in may.raises else found.allowed
-            yield found._replace(allowed=allowed)
+        if not has_view or (event.header.brings_views and "view" in unlogged.sets):
+            unlogged = unlogged._replace(
+                kinds=unlogged.kinds | {"refresh"}
+            )  # another view may have come
+        if part := unexplained_field(last, now, unlogged, has_view=has_view):
+            mismatch = field_mismatch(range_id, part, last, now)
+            allowed: Any = (
+                f"{mismatch.allowed} or more" if part in unlogged.raises else mismatch.allowed
+            )
+            yield mismatch._replace(allowed=allowed)
         if is_learned and now.unrecovered and not last.unrecovered:
             yield field_mismatch(range_id, "unrecovered", last, now)
-        if not has_view or event.header.brings_views or is_sampled_refresh(event, made):
+        if not has_view or event.header.brings_views or is_sampled_refresh(event, call_counts):
             return
-        yield from filter(None, [replay_unlogged(range_id, last, now, made, before.journal)])
-        if made.get("seal") == 1 and (
+        yield from filter(None, [replay_unlogged(range_id, last, now, call_counts, before.journal)])
+        # If this change needs the only unlogged seal, no other range may have needed it.
+        if call_counts.get("seal") == 1 and (
             part := unexplained_field(
-                last, now, unlogged_calls(ALL.difference(made) | {"seal"}), has_view=True
+                last, now, unlogged_calls(ALL.difference(call_counts) | {"seal"}), has_view=True
             )
         ):
             other, self._sealed = self._sealed, (self._counts["seal"], range_id)
             if other and other[0] == self._sealed[0] and other[1] != range_id:
-                found = field_mismatch(range_id, part, last, now)
-                yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
+                mismatch = field_mismatch(range_id, part, last, now)
+                yield mismatch._replace(
+                    path=f"{key_text(other[1])} was sealed, and {mismatch.path}"
+                )
 
     def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
         """Keep the state after a call, to compare it with the state before the next one."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
         views, counts = self._views, self._counts
-        for range_id, one in after.ranges.items():
+        for range_id, stamp in after.ranges.items():
             known = self._ranges.get(range_id)
             if known is None:
-                self._ranges[range_id] = LastRangeState(one, place, views, counts)
+                self._ranges[range_id] = LastRangeState(stamp, place, views, counts)
                 continue
-            if known.stamp is not one and known.stamp[:HELD] != one[:HELD]:
+            if known.stamp is not stamp and known.stamp[:HELD] != stamp[:HELD]:
                 known.place = place
-            known.stamp, known.views, known.counts = one, views, counts
+            known.stamp, known.views, known.counts = stamp, views, counts
         while len(self._ranges) > RANGES:
             self._ranges.popitem(last=False)
 
@@ -415,24 +488,29 @@ class LastStamps:
         return tuple(sorted(known)[-2:])
 
 
-def is_sampled_refresh(event: LogEvent, made: Counts) -> bool:
+def is_sampled_refresh(event: LogEvent, call_counts: Counts) -> bool:
     """Return whether an event may belong to a refresh of which only some calls are logged."""
-    return "refresh" in made and KIND_OF[event.name] == "refresh"
+    return "refresh" in call_counts and KIND_OF[event.name] == "refresh"
 
 
-def journal_bounds(event: LogEvent, held: int, made: Counts) -> tuple[float, float]:
+def journal_bounds(event: LogEvent, last_length: int, call_counts: Counts) -> tuple[float, float]:
     """[RFR-6, RFR-7] Return the least and greatest length of the journal after unlogged calls.
 
-    The journal lists the commands that changed the frontend's view. `held` is its last logged
-    length, and `made` counts the unlogged calls of each kind.
+    The journal lists the commands that changed the frontend's view. `last_length` is its last
+    logged length, and `call_counts` counts the unlogged calls of each kind.
     """
-    is_taken = REFRESH <= made.get("refresh", 0) < inf and not is_sampled_refresh(event, made)
-    is_open = "produce" in made or "heal" in made
-    added = inf if is_open else made.get("seal", 0) + made.get("admin", 0)
-    return 0 if "refresh" in made else held, added + (0 if is_taken else held)
+    # A complete refresh empties the journal. A seal or an admin call adds at most one command.
+    was_emptied = REFRESH <= call_counts.get("refresh", 0) < inf and not is_sampled_refresh(
+        event, call_counts
+    )
+    is_unbounded = "produce" in call_counts or "heal" in call_counts
+    added = inf if is_unbounded else call_counts.get("seal", 0) + call_counts.get("admin", 0)
+    least = 0 if "refresh" in call_counts else last_length
+    most = added if was_emptied else added + last_length
+    return least, most
 
 
-def mention_unlogged(found: Mismatch, made: Counts) -> Mismatch:
+def mention_unlogged(mismatch: Mismatch, call_counts: Counts) -> Mismatch:
     """Return a mismatch whose text also names the kinds of unlogged calls before it."""
-    said = f"behind unlogged calls ({', '.join(sorted(made))}), " if made else ""
-    return found._replace(path=said + found.path)
+    prefix = f"behind unlogged calls ({', '.join(sorted(call_counts))}), " if call_counts else ""
+    return mismatch._replace(path=prefix + mismatch.path)

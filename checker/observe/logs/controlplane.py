@@ -2,6 +2,12 @@
 
 A log that begins in the middle is judged as far as possible: a topic from its creation on, a range
 from its first registration on, and everything from a snapshot on.
+
+For example, entry 7 registers a segment and is answered `ok`. If the replayed metadata has an
+active segment in that range, the reference refuses the command, and entry 7 is a violation.
+
+`report.tally["commands", reason]` counts the entries that could not be checked for that reason. The
+empty reason counts those that were checked.
 """
 
 from collections import OrderedDict
@@ -41,6 +47,7 @@ VERSIONS = 4096
 ASSUMED = Range(Position(0), Position(2), 2)
 """A placeholder for a range that is known only because a segment was registered in it."""
 OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegmentReplicas
+"""The commands that change an existing segment."""
 MIDDLE = "the log does not show how the range began: add a snapshot"
 RECREATED = "a snapshot lacks what a repair keeps, unless its topic was created again unseen"
 
@@ -54,6 +61,7 @@ class VnodeVersion(NamedTuple):
     metadata: Metadata | None
     """The vnode's metadata; None if only a part of it is known."""
     tops: Map[RangeId, tuple[SegmentId, ...]]
+    """The result of `newest_segments` for each range."""
 
 
 def newest_segments(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
@@ -76,12 +84,13 @@ class CommandLog:
         """The time at which the vnode's latest log entry was logged."""
         self.versions: OrderedDict[int, VnodeVersion] = OrderedDict()
         self._metadata = Metadata()
-        self._is_whole = True
+        self._knows_all_state = True
         """Whether the vnode's whole state is known.
 
         If not, only the topics and segments in `_metadata` are known.
         """
-        self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
+        self._newest: Map[RangeId, tuple[SegmentId, ...]] = Map()
+        """The result of `newest_segments` for each range."""
         self._repairs: frozenset[str] = frozenset()
         self._has_all_entries = True
         self._kept_edge: SegmentId | None = None
@@ -94,64 +103,70 @@ class CommandLog:
         """
         index = count(field(event.fields, "index", ""), "index")
         stamp = parse_stamp(field(event.fields, "state", ""), "state")
-        shown = vnodes.merged(view_of(stamp))
-        if index < self.index or (index == self.index and self._is_whole and self.versions):
-            self._compare_snapshot(event, index, shown)
+        snapshot = vnodes.merged(view_of(stamp))
+        if index < self.index or (index == self.index and self._knows_all_state and self.versions):
+            self._compare_snapshot(event, index, snapshot)
             return {}
         if repairs := event.header.repairs & OF_PLANE:
-            self._check_memory(event, index, shown, repairs)
-            shown = with_unshown_memory(self._metadata, shown)
-        self.index, self._metadata, self._is_whole = index, shown, True
+            self._check_memory(event, index, snapshot, repairs)
+            snapshot = with_unshown_memory(self._metadata, snapshot)
+        self.index, self._metadata, self._knows_all_state = index, snapshot, True
         self._has_all_entries = not index
         tops = {each: newest_segments(one.segments) for each, one in stamp.ranges.items()}
-        self._tops = Map(tops)
+        self._newest = Map(tops)
         self._keep_version(event.place, None)
-        return shown.segments
+        return snapshot.segments
 
     def _check_memory(
-        self, event: LogEvent, index: int, shown: Metadata, repairs: frozenset[str]
+        self, event: LogEvent, index: int, snapshot: Metadata, repairs: frozenset[str]
     ) -> None:
         """Report a later snapshot that lacks something which a repair keeps for good."""
-        found = first_forgotten(repairs, self._metadata, shown)
-        if found is None:
-            self._note_kept_edge(shown)
+        forgotten = first_forgotten(repairs, self._metadata, snapshot)
+        if forgotten is None:
+            self._note_kept_edge(snapshot)
         elif "new-range-ids" not in repairs and index - self.index > 1:
             # Two unlogged commands can delete the topic and create another with the same ids.
             self._report.tally["commands", RECREATED] += 1
         else:
             self._report.tally["commands", ""] += 1
-            clause, about = REPAIRS[found.repair].clause, frozenset({found.range_id})
+            clause, about = REPAIRS[forgotten.repair].clause, frozenset({forgotten.range_id})
             earlier = (self.versions[self.index].place,) if self.index in self.versions else ()
             self._report.add_impossible(
-                LogViolation(event.place, "commands", clause, found.text, earlier, about)
+                LogViolation(event.place, "commands", clause, forgotten.text, earlier, about)
             )
 
-    def _note_kept_edge(self, shown: Metadata) -> None:
+    def _note_kept_edge(self, snapshot: Metadata) -> None:
         """[REP-10] Count the repair as shown if a snapshot lists what a deletion has left."""
-        kept = shown.segments.get(self._kept_edge) if self._kept_edge else None
+        kept = snapshot.segments.get(self._kept_edge) if self._kept_edge else None
         if kept is not None and kept.length == 0:
             self._report.shown_repairs.add("keep-edge")
 
-    def _compare_snapshot(self, event: LogEvent, index: int, shown: Metadata) -> None:
+    def _compare_snapshot(self, event: LogEvent, index: int, snapshot: Metadata) -> None:
         """Report the first segment in which a snapshot differs from the replay at its index."""
         known = self.versions.get(index)
         if known is None or known.metadata is None:
             return
         self._report.tally["commands", ""] += 1
-        for each in sorted({*known.metadata.segments, *shown.segments}):
-            due, listed = (
-                snapshot_fields(one.segments.get(each)) for one in (known.metadata, shown)
+        for segment_id in sorted({*known.metadata.segments, *snapshot.segments}):
+            expected, listed = (
+                snapshot_fields(metadata.segments.get(segment_id))
+                for metadata in (known.metadata, snapshot)
             )
-            if due != listed:
-                text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
-                is_edge = "keep-edge" in event.header.repairs and is_kept_edge(known.metadata, each)
+            if expected != listed:
+                text, about = (
+                    str(Mismatch(f"segment {key_text(segment_id)}", expected, listed)),
+                    {segment_id},
+                )
+                is_edge = "keep-edge" in event.header.repairs and is_kept_edge(
+                    known.metadata, segment_id
+                )
                 clause = REPAIRS["keep-edge"].clause if is_edge else "RNG-43"
                 violation = LogViolation(
                     event.place, "commands", clause, text, (known.place,), frozenset(about)
                 )
                 self._report.add_impossible(violation)
                 return
-        self._note_kept_edge(shown)
+        self._note_kept_edge(snapshot)
 
     def judge_entry(self, event: LogEvent) -> tuple[Command, CommandReply] | None:
         """Judge a log entry, and return its command and reply.
@@ -166,6 +181,7 @@ class CommandLog:
             return None
         moves = ["extract_topic"], ["insert_topic"]
         is_move = isinstance(entry[0], list) and entry[0][:1] in moves
+        # After missing entries, or a topic's move, the replayed state is out of date.
         if is_move or line.get("previous", index - 1) != self.index:
             self._forget_state()
         if is_move:
@@ -199,14 +215,15 @@ class CommandLog:
 
         After a difference the replayed state is forgotten, because it may be wrong.
         """
-        before, due = self._metadata, self._apply(command)
-        is_due = is_same_reply(due, reply)
-        if not is_due and self._repairs and not self._has_all_entries:
+        before = self._metadata
+        expected = self._apply(command)
+        is_expected = is_same_reply(expected, reply)
+        if not is_expected and self._repairs and not self._has_all_entries:
             self._report.tally["commands", "a repair may remember commands that the log lacks"] += 1
             self._forget_state()
             return
         self._report.tally["commands", ""] += 1
-        if is_due:
+        if is_expected:
             if isinstance(reply, Refusal | replies.Created):  # a repair changes no other reply
                 others = self._replies_without_each_repair(before, command).items()
                 changed = (name for name, other in others if not is_same_reply(other, reply))
@@ -216,7 +233,8 @@ class CommandLog:
         versions = self.versions.values()
         earlier = [each.place for each in versions if changed_same_target(each.entry, command)]
         path = f"the reply to {in_brief(event.fields['command'])}"
-        text = str(Mismatch(path, write_reply(due), write_reply(reply)))
+        text = str(Mismatch(path, write_reply(expected), write_reply(reply)))
+        # If a control plane without one repair would reply so, cite that repair's rule.
         others = self._replies_without_each_repair(before, command).items()
         lacking = (REPAIRS[name].clause for name, other in others if is_same_reply(other, reply))
         clause = next(lacking, COMMANDS.get(command.tag))
@@ -240,48 +258,59 @@ class CommandLog:
         A registration is checked only against the segments that decide it: the range's last sealed
         and active ones, and one with the same id.
         """
-        whole = self._metadata
+        metadata = self._metadata
         if not isinstance(command, commands.RegisterSegment):
-            self._metadata, reply = apply_repaired(self._repairs, whole, command)
+            self._metadata, reply = apply_repaired(self._repairs, metadata, command)
             if isinstance(command, commands.DeleteTopic):
-                self._tops = Map(
-                    one for one in self._tops.items() if one[0] in self._metadata.ranges
+                ranges = self._metadata.ranges
+                self._newest = Map(
+                    (each, ids) for each, ids in self._newest.items() if each in ranges
                 )
             elif isinstance(command, commands.DeleteSegment):
                 self._update_newest(command.segment_id)
                 if reply == replies.Ok() and command.segment_id in self._metadata.segments:
                     self._kept_edge = command.segment_id
             return reply
-        one, range_id = command.segment_id, command.range_id
-        ids = (*self._tops.get(range_id, ()), one)
-        near = {each: whole.segments[each] for each in ids if each in whole.segments}
-        after, reply = apply_repaired(self._repairs, replace(whole, segments=Map(near)), command)
+        range_id = command.range_id
+        ids = (*self._newest.get(range_id, ()), command.segment_id)
+        deciding = {each: metadata.segments[each] for each in ids if each in metadata.segments}
+        after, reply = apply_repaired(
+            self._repairs, replace(metadata, segments=Map(deciding)), command
+        )
         if not isinstance(reply, Refusal):
-            self._metadata = replace(after, segments=whole.segments.update(after.segments))
-            self._tops = self._tops.set(range_id, newest_segments(after.segments.items()))
+            self._metadata = replace(after, segments=metadata.segments.update(after.segments))
+            self._newest = self._newest.set(range_id, newest_segments(after.segments.items()))
         return reply
 
     def _update_newest(self, gone: SegmentId) -> None:
         """Recompute a range's newest segments if the deleted segment `gone` was one of them."""
         range_id = gone.range_id
-        if gone in self._tops.get(range_id, ()):
+        if gone in self._newest.get(range_id, ()):
             listed = controlplane.segments_of(self._metadata, range_id)
-            self._tops = self._tops.set(range_id, newest_segments(listed))
+            self._newest = self._newest.set(range_id, newest_segments(listed))
 
     def _can_predict_reply(self, command: Command, reply: CommandReply) -> bool:
         """Return whether enough of the state is known to determine the reply to a command."""
         known = self._metadata
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
-        if self._is_whole or topic in known.topics:
+        if self._knows_all_state or topic in known.topics:
             return True
+        # The topic's creation was not seen. Only the segments registered since then are known.
         if isinstance(reply, replies.Migrating):
             return False
         if isinstance(command, OF_SEGMENT):
             return command.segment_id in known.segments
         if isinstance(command, commands.RegisterSegment):
-            is_older = reply == replies.SegmentExists() and command.segment_id not in known.segments
-            tops = [known.segments[each] for each in self._tops.get(command.range_id, ())]
-            return bool(tops) and not is_older and all((each.length or 0) >= 0 for each in tops)
+            predates_log = (
+                reply == replies.SegmentExists() and command.segment_id not in known.segments
+            )
+            newest = [known.segments[each] for each in self._newest.get(command.range_id, ())]
+            return (
+                bool(newest)
+                and not predates_log
+                and all((each.length or 0) >= 0 for each in newest)
+            )
+        # Of the other commands, only the split of a range with an active segment is predictable.
         return isinstance(command, commands.SplitRange) and bool(
             controlplane.active_segment(known, command.range_id)
         )
@@ -292,9 +321,10 @@ class CommandLog:
             case _ if isinstance(reply, Refusal | replies.Unexpected):
                 pass
             case commands.CreateTopic():
-                self._forget_ranges(each for each in self._tops if each.topic == command.topic)
+                self._forget_ranges(each for each in self._newest if each.topic == command.topic)
                 self._apply(command)
             case commands.RegisterSegment(range_id):
+                # The registration succeeded, so the range exists and this is its newest segment.
                 self._forget_ranges([range_id])
                 ranges = self._metadata.ranges.set(range_id, ASSUMED)
                 self._metadata = replace(self._metadata, ranges=ranges)
@@ -304,31 +334,33 @@ class CommandLog:
             case commands.MergeRanges(first, second):
                 self._forget_ranges([first, second])
             case commands.SealTopic(topic) | commands.DeleteTopic(topic):
-                self._forget_ranges(each for each in self._tops if each.topic == topic)
+                self._forget_ranges(each for each in self._newest if each.topic == topic)
             case _:
                 pass
 
     def _forget_ranges(self, ranges: Iterable[RangeId]) -> None:
         """Drop all that is known of these ranges and their segments."""
-        known, gone = self._metadata, {each for each in ranges if each in self._tops}
+        known, gone = self._metadata, {each for each in ranges if each in self._newest}
         if gone:
-            self._tops = Map(one for one in self._tops.items() if one[0] not in gone)
+            self._newest = Map(item for item in self._newest.items() if item[0] not in gone)
             self._metadata = replace(
                 known,
-                ranges=Map(one for one in known.ranges.items() if one[0] not in gone),
-                segments=Map(one for one in known.segments.items() if one[1].range_id not in gone),
+                ranges=Map(item for item in known.ranges.items() if item[0] not in gone),
+                segments=Map(
+                    item for item in known.segments.items() if item[1].range_id not in gone
+                ),
             )
 
     def _forget_state(self) -> None:
         """Drop all that is known of the control plane's state."""
-        self._metadata, self._is_whole, self._tops = Metadata(), False, Map()
+        self._metadata, self._knows_all_state, self._newest = Metadata(), False, Map()
         self._has_all_entries = False
 
     def _keep_version(self, place: log_format.EventPlace, entry: Term) -> None:
         """Remember the state after the current entry; keep only the latest states."""
-        known = self._metadata if self._is_whole else None
+        known = self._metadata if self._knows_all_state else None
         self.time = place.time
-        self.versions[self.index] = VnodeVersion(place, entry, known, self._tops)
+        self.versions[self.index] = VnodeVersion(place, entry, known, self._newest)
         if len(self.versions) > VERSIONS:
             self.versions.popitem(last=False)
 
@@ -358,11 +390,15 @@ def is_same_reply(one: CommandReply, other: CommandReply) -> bool:
     return one == other or write_reply(one) == write_reply(other)
 
 
-def snapshot_fields(one: Segment | None) -> Term:
+def snapshot_fields(segment: Segment | None) -> Term:
     """Return a segment's start, length and replicas to compare with a snapshot, or "not listed"."""
-    if one is None:
+    if segment is None:
         return "not listed"
-    return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}
+    return {
+        "start": segment.start_offset,
+        "length": segment.length,
+        "replicas": list(segment.replica_set),
+    }
 
 
 def changed_same_target(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply

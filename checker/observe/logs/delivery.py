@@ -4,6 +4,13 @@ A page omits the offsets that its cursor passes unread. If it says that nothing 
 omits all higher offsets. That is harmless if the records there have expired, or if the frontend
 does not have to know of them yet. It has to know of a record once it has acknowledged it, or has
 refreshed its view and recovered the range since another frontend did.
+
+For example, a frontend acknowledges offset 7, and later tells a consumer at offset 5 that nothing
+is left. That page (the reply to one read) omits the offsets from 5 on, although 7 was *due*: the
+frontend had to deliver it.
+
+A `Top` is an acknowledged offset with its event. `margin` is the most by which two nodes' clocks
+differ, so two events are ordered only if their times differ by more.
 """
 
 from bisect import bisect_left, insort
@@ -67,15 +74,15 @@ class Duties:
         return self.ranges.get(range_id) or RangeDuty()
 
     def note_view(
-        self, event: LogEvent, entries: Mapping[VnodeId, EventPlace | None], died: float
+        self, event: LogEvent, entries: Mapping[VnodeId, EventPlace | None], previous_time: float
     ) -> None:
         """Note that the frontend installed a view; `entries` has each vnode's last command.
 
-        `died` is the time of the frontend's previous event. A restart reads its view after that.
+        `previous_time` is that of the frontend's previous event. A restart reads its view later.
         """
         for vnode, entry in entries.items():
             earliest = min(entry.time, event.place.time) if entry else -inf
-            earliest = max(earliest, died) if event.name == "open" else earliest
+            earliest = max(earliest, previous_time) if event.name == "open" else earliest
             self.refreshes[vnode] = VnodeRead(event.place, entry, earliest)
 
     def note_acknowledged(self, range_id: RangeId, new: Top) -> None:
@@ -114,18 +121,22 @@ class SegmentAcks(NamedTuple):
         """Add an acknowledgement, keeping only the earliest one that covers each offset."""
         steps = self.steps
         begin = end = bisect_left(steps, new.offset, key=OFFSET)
+        # An offset at least as high was acknowledged no later, so the new one adds nothing.
         if end < len(steps) and steps[end].place.time <= new.place.time:
             return
+        # Likewise, the new one replaces the lower offsets that were acknowledged after it.
         while begin and steps[begin - 1].place.time > new.place.time:
             begin -= 1
         steps[begin:end] = [new]
 
     def earliest_omitted(self, omission: Omission) -> Top | None:
         """Return the earliest known acknowledgement of an offset that a page omits."""
-        at = bisect_left(self.steps, omission.start, key=OFFSET)
+        index = bisect_left(self.steps, omission.start, key=OFFSET)
         lowest = [Top(*self.facts.lowest, self.facts)] if self.facts.lowest else []
-        known = (each for each in lowest + self.steps[at : at + 1] if omission.covers(each.offset))
-        return min(known, key=attrgetter("place"), default=None)
+        omitted = (
+            each for each in lowest + self.steps[index : index + 1] if omission.covers(each.offset)
+        )
+        return min(omitted, key=attrgetter("place"), default=None)
 
 
 class DeliveryChecker:
@@ -139,17 +150,20 @@ class DeliveryChecker:
         self._segments: dict[SegmentId, SegmentAcks] = {}
         self._ranges: dict[RangeId, list[SegmentAcks]] = {}
         self._recent: deque[tuple[list[Top], int]] = deque()
+        """The remembered acknowledgements, oldest first: their segment's list, and the offset."""
         self._waiting: deque[tuple[int, Omission, RangeDuty]] = deque()
+        """The unchecked omissions, each with the value of `_count` when it was queued."""
         self._count = 0
 
     def note_acknowledged(self, segment_id: SegmentId, new: Top) -> None:
         """[RDG-37] Note that an offset was acknowledged or read, so that pages must not omit it."""
-        if (known := self._segments.get(segment_id)) is None:
-            known = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
-            insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
-        known.add(new)
-        self._recent.append((known.steps, new.offset))
+        if (acks := self._segments.get(segment_id)) is None:
+            acks = self._segments[segment_id] = SegmentAcks(new.offset, new.facts, [])
+            insort(self._ranges.setdefault(segment_id.range_id, []), acks, key=FIRST)
+        acks.add(new)
+        self._recent.append((acks.steps, new.offset))
         if len(self._recent) > RECORDS:
+            # Forget the oldest acknowledgement to bound memory, but keep each segment's highest.
             steps, offset = self._recent.popleft()
             del steps[: min(bisect_left(steps, offset + 1, key=OFFSET), len(steps) - 1)]
         self._advance_window()
@@ -171,28 +185,33 @@ class DeliveryChecker:
     def check_remaining(self) -> None:
         """Check each queued interval of offsets that a page omits against the acknowledgements."""
         while self._waiting:
-            self._check_omission(*self._waiting.popleft()[1:])
+            _, omission, duty = self._waiting.popleft()
+            self._check_omission(omission, duty)
 
     def _advance_window(self) -> None:
         """Count an event, and check the oldest omission once it has waited `WINDOW` events."""
         self._count += 1
         if self._waiting and self._waiting[0][0] < self._count - WINDOW:
-            self._check_omission(*self._waiting.popleft()[1:])
+            _, omission, duty = self._waiting.popleft()
+            self._check_omission(omission, duty)
 
     def _check_omission(self, omission: Omission, duty: RangeDuty) -> None:
         """Find acknowledged records among a page's omitted offsets; note them in their segments."""
         margin, listed = self._report.margin, self._ranges.get(omission.range_id, [])
         own = duty.own
+        # The frontend's own acknowledgement has the same clock as the page, so it needs no margin.
         if own and omission.covers(own.offset) and own.place.time <= omission.page.time:
             note_omitted(own, omission, is_due=True)
         begin = max(0, bisect_left(listed, omission.start, key=FIRST) - 1)
-        for known in map(listed.__getitem__, range(begin, len(listed))):
-            facts = known.facts
-            if facts.lowest and facts.lowest[0] >= omission.stop:
+        for index in range(begin, len(listed)):
+            acks = listed[index]
+            facts = acks.facts
+            if facts.lowest and facts.lowest.offset >= omission.stop:
                 return
-            if omission.may_follow(facts.deleted, margin) or not (
-                record := known.earliest_omitted(omission)
-            ):
+            if omission.may_follow(facts.deleted, margin):
+                continue  # the segment may have expired before the page was read
+            record = acks.earliest_omitted(omission)
+            if not record:
                 continue
             is_due = is_record_due(record, omission, duty, margin)
             # Later segments have later records, or were noted together with this one.
@@ -221,21 +240,27 @@ def is_record_due(record: Top, omission: Omission, duty: RangeDuty, margin: floa
     Returns None if the log cannot tell. It shows when a view was installed, but not when the view
     was read or when a recovery began.
     """
-    refresh, time, registered = duty.refresh, record.place.time, record.facts.registered
+    refresh, acknowledged_at, registered = duty.refresh, record.place.time, record.facts.registered
     if omission.is_passed:
         # A later segment has these offsets only if they start again, which `Consumers` notices.
-        began = min(time, registered[1].time if registered else inf)
+        began = min(acknowledged_at, registered.place.time if registered else inf)
         return None if abs(began - omission.page.time) < margin else began <= omission.page.time
-    if refresh is None or time + margin >= omission.page.time:
+    # The page only says that nothing is left. That is wrong only if the frontend refreshed its view
+    # after the acknowledgement.
+    if refresh is None or acknowledged_at + margin >= omission.page.time:
         return False
-    if refresh.entry and registered and refresh.entry < registered[1]:
+    if refresh.entry and registered and refresh.entry < registered.place:
         return False  # the view was read before the segment began
     is_recovered = duty.end is not None and record.offset < duty.end
     # Only after a restart can no older recovery be under way.
-    if time + margin < refresh.earliest and (is_recovered or refresh.installed.name == "open"):
+    if acknowledged_at + margin < refresh.earliest and (
+        is_recovered or refresh.installed.name == "open"
+    ):
         return True
-    is_open = time + (-margin if is_recovered else margin) <= refresh.installed.time
-    return None if is_open else False
+    may_precede_refresh = (
+        acknowledged_at + (-margin if is_recovered else margin) <= refresh.installed.time
+    )
+    return None if may_precede_refresh else False
 
 
 def logs_reads(event: LogEvent) -> bool:
@@ -248,17 +273,19 @@ def logs_reads(event: LogEvent) -> bool:
 
 
 def omissions_of(
-    event: LogEvent, seen: LoggedCall, parents: tuple[RangeId, ...], *, is_certain: bool
+    event: LogEvent, logged: LoggedCall, parents: tuple[RangeId, ...], *, is_certain: bool
 ) -> Iterator[Omission]:
     """Yield each interval of offsets that a page omits, in its range and in the ancestors.
 
     `is_certain` says that `parents` are the ancestors in the frontend's own view.
     """
-    sources, cursor = (*parents, seen.args["range"]), seen.args.get("cursor")
+    # A cursor is an index into `sources`, with an offset in that range. The page moves the cursor
+    # from (first, start) to (last, stop).
+    sources, cursor = (*parents, logged.args["range"]), logged.args.get("cursor")
     first, start = cursor if isinstance(cursor, Cursor) else (0, 0)
-    is_stream = seen.op == "read_consume"
+    is_stream = logged.op == "read_consume"
     skips: list[Any] = []
-    match seen.op, seen.reply:
+    match logged.op, logged.reply:
         case "read_consume", {"ok": [list(records), [int(last), int(stop)], list(skips)]}:
             is_end = not records
         case "stream_history", {"ok": [_, [int(last), int(stop)]]}:
@@ -269,26 +296,39 @@ def omissions_of(
             return
     if cursor == DONE or min(first, start) < 0:
         return
-    for at in range(first, min(last + 1, len(sources))):
-        source, is_own, unread = sources[at], at == len(parents), start if at == first else 0
-        gaps: list[tuple[float, float]] = []
-        for begin, end in sorted(consumers.intervals_read(seen, source)):
-            gaps.append((unread, begin))
-            unread = max(unread, end)
-        # A consumer that leaves an ancestor without a skip is noticed by `Consumers`.
-        passed = (
-            stop if at == last else first_unread(unread, source, seen, skips) if is_stream else inf
-        )
-        found = [(*each, is_stream) for each in (*gaps, (unread, passed))]
+    for index in range(first, min(last + 1, len(sources))):
+        source = sources[index]
+        is_own = index == len(parents)
+        unread = start if index == first else 0
+        gaps, unread = _gaps_before_reads(logged, source, unread)
+        passed: float = stop if index == last else inf
+        if index != last and is_stream:
+            # A consumer that leaves an ancestor without a skip is noticed by `Consumers`.
+            passed = first_unread(unread, source, logged, skips)
+        intervals = [(*each, is_stream) for each in (*gaps, (unread, passed))]
         if is_own and is_end:
-            found.append((max(unread, passed), inf, False))
+            intervals.append((max(unread, passed), inf, False))
         # An ancestor also holds records of other keys, which the page does not have to deliver.
         is_sure = is_certain and is_own and event.header.skew is not None
-        for low, high, is_passed in found:
+        for low, high, is_passed in intervals:
             if low < high:
                 yield Omission(
                     event.place, event.until, event.header, source, low, high, is_passed, is_sure
                 )
+
+
+def _gaps_before_reads(
+    logged: LoggedCall, source: RangeId, unread: int
+) -> tuple[list[tuple[float, float]], int]:
+    """Return the offsets left out before each read of a range, and where the reads end.
+
+    `unread` is the offset at which the page begins. A gap (start, stop) may be empty.
+    """
+    gaps: list[tuple[float, float]] = []
+    for begin, end in sorted(consumers.intervals_read(logged, source)):
+        gaps.append((unread, begin))
+        unread = max(unread, end)
+    return gaps, unread
 
 
 def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:

@@ -29,6 +29,7 @@ REQUESTS = {
     | {"replica_set": log_format.brokers_of, "base_offset": whole, "records": parse_records},
     "read": TO_STORE | {"offset": whole, "max": whole},
 }
+"""For each kind of request to a store, the parser of each of its fields."""
 NEVER_FULL = ByteSize(1 << 128)
 
 
@@ -37,17 +38,20 @@ def parse_call(event: LogEvent) -> LoggedCall:
     line, op = event.fields, event.name
     args = log_format.parse_arguments(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
-    seen = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
+    logged = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
     if event.header.repairs:
-        seen.repairs = Repairs(demanded=event.header.repairs)
-    for each in log_format.effects_in(line) if "effects" in line else ():
-        if each.get("kind") == "policy":
-            name = PolicyName(text(field(each, "request", "effects"), "effects.request"))
-            seen.policies = seen.policies.set(name, policy_of(each.get("reply"), "effects.reply"))
-        else:
-            effects.append(parse_effect(each))
-            seen.brings_view |= each.get("view") is not None and each["kind"] == "command"
-    return seen
+        logged.repairs = Repairs(demanded=event.header.repairs)
+    if "effects" in line:
+        for effect in log_format.effects_in(line):
+            if effect.get("kind") == "policy":
+                name = PolicyName(text(field(effect, "request", "effects"), "effects.request"))
+                logged.policies = logged.policies.set(
+                    name, policy_of(effect.get("reply"), "effects.reply")
+                )
+            else:
+                effects.append(parse_effect(effect))
+                logged.brings_view |= effect.get("view") is not None and effect["kind"] == "command"
+    return logged
 
 
 def parse_effect(term: Line) -> tuple[Effect, object]:
@@ -55,11 +59,11 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
         effect = CommandEffect(log_format.parse_command(request, "effects.request"))
-        got = parse_answer(reply, "effects.reply")
+        answer = parse_answer(reply, "effects.reply")
         if term.get("view") is not None:
             view = view_of(parse_stamp(term["view"], "effects.view"))
-            return effect, CommandAnswer(got.reply, environment.Installed(view))
-        return effect, got
+            return effect, CommandAnswer(answer.reply, environment.Installed(view))
+        return effect, answer
     if not isinstance(kind, str) or kind not in REQUESTS:
         raise wrong_value("effects.kind", "command, replicate, read or policy", kind)
     given, name = fields(request, "effects.request"), "effects.request"
@@ -80,8 +84,8 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
 @log_format.with_cache
 def parse_answer(term: Term, name: str) -> CommandAnswer:
     """Parse the reply to a command, and decide whether the sender applies it to its view."""
-    got = log_format.command_reply_of(term, name)
-    return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
+    answer = log_format.command_reply_of(term, name)
+    return CommandAnswer(answer, "keep" if isinstance(answer, Failed | Unexpected) else "apply")
 
 
 @log_format.with_cache
@@ -91,11 +95,13 @@ def parse_options(term: Term, name: str) -> Options:
     return replace(UNKNOWN_OPTIONS, **given)
 
 
-def with_logged_placement(options: Options, seen: LoggedCall) -> Options:
+def with_logged_placement(options: Options, logged: LoggedCall) -> Options:
     """Return frontend options that place each new segment on the replicas that the log shows."""
-    commands = [each.command for each, _ in seen.effects if isinstance(each, CommandEffect)]
+    commands = [each.command for each, _ in logged.effects if isinstance(each, CommandEffect)]
     placed = {
-        one.segment_id: one.replica_set for one in commands if isinstance(one, RegisterSegment)
+        command.segment_id: command.replica_set
+        for command in commands
+        if isinstance(command, RegisterSegment)
     }
 
     def rank(segment_id: SegmentId, broker: Broker) -> int:
@@ -117,9 +123,15 @@ def with_segment_limit(options: Options, limit: int | None, before: Stamp, after
     If the log gives no limit, choose one that makes the call roll exactly the segments that its
     logged states show as rolled.
     """
-    full = (
-        one.head.bytes
-        for each, one in after.ranges.items()
-        if one.head and one.roll and each in before.ranges and not before.ranges[each].roll
+    # The sizes of the active segments for which this call requested a roll.
+    full_sizes = (
+        stamp.head.bytes
+        for range_id, stamp in after.ranges.items()
+        if stamp.head
+        and stamp.roll
+        and range_id in before.ranges
+        and not before.ranges[range_id].roll
     )
-    return replace(options, segment_max_bytes=ByteSize(limit or min(full, default=NEVER_FULL)))
+    return replace(
+        options, segment_max_bytes=ByteSize(limit or min(full_sizes, default=NEVER_FULL))
+    )

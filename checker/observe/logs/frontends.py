@@ -3,6 +3,14 @@
 The reference starts from the state that the event logs before the call (its stamp). If events have
 no stamps, the state is derived from the earlier events. That works as long as every call since
 `open` is logged.
+
+For example, a `produce` event has the offset counter 5 before the call, a batch of two records, and
+the store's answer. The reference runs `produce` from that state with that answer. It must send the
+same batch, give the same reply, and end in the state that is logged after the call.
+
+A frontend's *view* is its cached metadata, and its *journal* lists the commands that it applied to
+the view since the last refresh. `report.tally[check, reason]` counts the events that a check had to
+skip for that reason. The empty reason counts those that it checked.
 """
 
 from collections.abc import Mapping
@@ -38,7 +46,7 @@ STATES = 64
 """The most candidate states that are tracked for a frontend that does not log its state."""
 JOURNAL = 4096
 """The most commands that the judge remembers of a frontend's journal of recent commands."""
-TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
+LEARNING_CALLS = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
 """The calls through which a frontend may learn the end offset of a range."""
 CHANGING = frozenset({*SETS, "start"})
 """The kinds of calls that change a frontend."""
@@ -85,32 +93,44 @@ class FrontendLog:
         """A frontend with the fields of `MEMORY`, as far as the logged calls have set them."""
         self._is_memory_whole = False
         self._learned: set[RangeId] = set()
+        """The ranges whose real end offset the frontend has learned."""
         self._states: list[Frontend] = []
         """The states that the frontend may be in; used while its events do not log its state."""
         self._planned: frozenset[RangeId] = frozenset()
+        """The ranges whose offset counter may come from planned batches alone."""
         self._changed: tuple[EventPlace, ...] = ()
+        """The last two events that changed the state. A violation cites them."""
 
-    def judge_event(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
+    def judge_event(self, event: LogEvent, logged: LoggedCall, read: Read | None) -> None:
         """Judge one logged call, forgetting earlier state after a gap or possible restart.
 
         If the call installs a view, `read` holds the state of each vnode that it read, as far as
         the control plane's log shows that.
         """
-        line, op = event.fields, seen.op
+        line, op = event.fields, logged.op
         incarnation = line.get("incarnation")
-        is_traced = incarnation is not None or "start" in event.header.kinds
-        if event.is_behind_gap or op == "open" or incarnation != self._incarnation or not is_traced:
+        are_restarts_visible = incarnation is not None or "start" in event.header.kinds
+        if (
+            event.is_behind_gap
+            or op == "open"
+            or incarnation != self._incarnation
+            or not are_restarts_visible
+        ):
             self.forget_state()
             self.duties = Duties()
         self._incarnation = incarnation
-        if op in LEAST and not is_documented(op, seen.args):
+        if op in LEAST and not is_documented(op, logged.args):
             self.skip_call(event, "an argument is outside its documented type")
         elif "before" in line:
-            reason = "" if is_traced else "events have no incarnation, and starts are not logged"
+            reason = (
+                ""
+                if are_restarts_visible
+                else "events have no incarnation, and starts are not logged"
+            )
             self._report.tally["continuity", reason] += 1
-            self._judge_stamped(event, seen, read)
+            self._judge_stamped(event, logged, read)
         else:
-            self._judge_unstamped(event, seen, read)
+            self._judge_unstamped(event, logged, read)
 
     def skip_call(self, event: LogEvent, reason: str) -> None:
         """Count a call as not judged, and forget the frontend's state if it may have changed."""
@@ -118,34 +138,39 @@ class FrontendLog:
         if event.is_behind_gap or not CALLS[event.name].is_query:
             self.forget_state()
 
-    def _judge_stamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
+    def _judge_stamped(self, event: LogEvent, logged: LoggedCall, read: Read | None) -> None:
         """Judge a call with logged states, and the state's change since the previous call."""
         prepared = event.prepared
-        call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, seen)
-        op, before = seen.op, call.before
-        if seen.repairs:
-            call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
-        if broken := self._last.compare_stamp(event, before, self._learned):
-            part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
-            clause = clause_of_state("", f"state.{part}", seen.mode)
-            self._report_mismatch(
-                event, "continuity", broken[1]._replace(clause=clause), (broken[2],)
+        call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, logged)
+        op, before = logged.op, call.before
+        if logged.repairs:
+            call.front = replace(
+                call.front, **{name: getattr(self._memory, name) for name in MEMORY}
             )
-        held = len(self._journal or ())
-        is_open = "journal" in unlogged_calls(event.header.kinds).sets
+        if change := self._last.compare_stamp(event, before, self._learned):
+            part = {**FIELDS, "journal": "journal"}.get(change.field, "view")
+            clause = clause_of_state("", f"state.{part}", logged.mode)
+            self._report_mismatch(
+                event, "continuity", change.mismatch._replace(clause=clause), (change.earlier,)
+            )
+        # A stamp has only the journal's length. Keep the remembered commands if they fit it.
+        known_length = len(self._journal or ())
+        may_grow_unlogged = "journal" in unlogged_calls(event.header.kinds).sets
         if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
-        elif held > before.journal or (held < before.journal and not is_open):
+        elif known_length > before.journal or (
+            known_length < before.journal and not may_grow_unlogged
+        ):
             self._journal = None
         outcome = self._run_stamped(event, call, read)
         if op in INSTALLS:
             self._count_view(read)
         if isinstance(outcome, list):
-            self._report.tally[KIND_OF[op], why_reply_missing(seen)] += 1
-            self._track_hidden_state(event, seen, outcome[0])
-            if op in TELLING and not self._learned >= before.ranges.keys():
-                front = replace(call.front, options=outcome[0].options)
-                self._note_learned_ends(seen, front, before)
+            self._report.tally[KIND_OF[op], why_reply_missing(logged)] += 1
+            self._track_hidden_state(event, logged, outcome[0])
+            if op in LEARNING_CALLS and not self._learned >= before.ranges.keys():
+                frontend = replace(call.front, options=outcome[0].options)
+                self._note_learned_ends(logged, frontend, before)
         elif isinstance(outcome, str):
             self.skip_call(event, outcome)
         else:
@@ -156,157 +181,185 @@ class FrontendLog:
             )
             self._journal, self._is_memory_whole = None, False
         # A deleted topic takes its retired ranges along, which no stamp has to show.
-        is_deleting = DeleteTopic in map(type, seen.args.get("commands", ()))
-        is_new_view = op in INSTALLS or seen.brings_view or is_deleting
+        is_deleting = DeleteTopic in map(type, logged.args.get("commands", ()))
+        is_new_view = op in INSTALLS or logged.brings_view or is_deleting
         self._last.remember(call.after, event.place, is_new_view=is_new_view)
         if not CALLS[op].is_query:
             self._states = []
 
     def _run_stamped(self, event: LogEvent, call: StampedCall, read: Read | None) -> Outcome:
         """Replay a call from the state that its event logs, and return the `Outcome`."""
+        # `precheck_calls` may have replayed the call already. For a produce, that counts only if it
+        # assumed the right options.
         if call.documented and event.name not in stamped.PRODUCES:
             return [call.documented]
-        seen, front, before, after, op = call.seen, call.front, call.before, call.after, event.name
+        logged, frontend, before, after, op = (
+            call.seen,
+            call.front,
+            call.before,
+            call.after,
+            event.name,
+        )
         if stamped.lacks_range(call):
             return "a stamp lacks a range or a topic that its call concerns"
+        # Fill in what a stamp does not show: the options, the view that was read, or the journal.
         if op in stamped.PRODUCES:
             options = self.options or stamped.logged_options(event)
             if call.documented and (call.options is options or call.options == options):
                 return [call.documented]
-            front = stamped.state_before_produce(event, call, options)
+            frontend = stamped.state_before_produce(event, call, options)
         elif op in INSTALLS:
             ring = event.header.ring
-            if ring.ring != front.view.ring:
-                front = replace(front, view=stamps.view_of(before, ring))
+            if ring.ring != frontend.view.ring:
+                frontend = replace(frontend, view=stamps.view_of(before, ring))
             view = (
                 stamps.view_of(after, ring)
                 if read is None
                 else installed_view(ring, read, (before, after))
             )
-            seen.args = {**seen.args, "view": view}
+            logged.args = {**logged.args, "view": view}
         elif op == "take_journal" and before.journal:
             if self._journal is None or len(self._journal) < before.journal:
-                return judge_take_journal(front, seen, before, after, self._journal or ())
-            front = replace(front, journal=self._journal)
+                return judge_take_journal(frontend, logged, before, after, self._journal or ())
+            frontend = replace(frontend, journal=self._journal)
         elif KIND_OF[op] == "start" and self.options:
-            front = replace(front, options=self.options)
-        check = partial(stamped.state_mismatch, event, call, front)
-        self._note_shown_repairs(front, seen, check)
-        found = logged_calls.replay_exactly(front, seen, check)
-        return [found] if found else self._try_alternatives(event, seen, front, before, check)
+            frontend = replace(frontend, options=self.options)
+        check = partial(stamped.state_mismatch, event, call, frontend)
+        self._note_shown_repairs(frontend, logged, check)
+        replayed = logged_calls.replay_exactly(frontend, logged, check)
+        return (
+            [replayed]
+            if replayed
+            else self._try_alternatives(event, logged, frontend, before, check)
+        )
 
     def _note_shown_repairs(
-        self, front: Frontend, seen: LoggedCall, check: StateCheck | None
+        self, frontend: Frontend, logged: LoggedCall, check: StateCheck | None
     ) -> None:
         """Note each repair without which the reference would not have made this call as logged."""
-        demanded, shown = seen.repairs.demanded, self._report.shown_repairs
+        demanded, shown = logged.repairs.demanded, self._report.shown_repairs
         if not demanded:
             return
-        unshown = [each for each in demanded - shown if repair_wrappers(seen.op, {each})]
-        if not unshown or not logged_calls.replay_exactly(front, seen, check):
+        unshown = [each for each in demanded - shown if repair_wrappers(logged.op, {each})]
+        if not unshown or not logged_calls.replay_exactly(frontend, logged, check):
             return
         for name in unshown:
-            without = replace(seen, repairs=Repairs(demanded=demanded - {name}))
-            if not logged_calls.replay_exactly(front, without, check):
+            without = replace(logged, repairs=Repairs(demanded=demanded - {name}))
+            if not logged_calls.replay_exactly(frontend, without, check):
                 shown.add(name)
 
     def _try_alternatives(
-        self, event: LogEvent, seen: LoggedCall, front: Frontend, before: Stamp, check: StateCheck
+        self,
+        event: LogEvent,
+        logged: LoggedCall,
+        frontend: Frontend,
+        before: Stamp,
+        check: StateCheck,
     ) -> Outcome:
         """Judge a call that an exact replay did not match; if it is allowed, note the variation.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
         """
-        outcome = logged_calls.judge_call([front], seen, check)
-        seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
-        fronts = logged_calls.variants_with_guesses(front, seen.planned)
+        outcome = logged_calls.judge_call([frontend], logged, check)
+        logged = replace(logged, planned=frozenset(before.ranges.keys() - self._learned))
+        frontends = logged_calls.variants_with_guesses(frontend, logged.planned)
         if isinstance(outcome, Mismatch):
-            outcome = logged_calls.judge_call(fronts, seen, check)
-        lack = why_stamp_incomplete(event, before, front) or why_event_incomplete(
-            event, seen, front
+            outcome = logged_calls.judge_call(frontends, logged, check)
+        missing_data = why_stamp_incomplete(event, before, frontend) or why_event_incomplete(
+            event, logged, frontend
         )
         if isinstance(outcome, Mismatch):
-            if repair_wrappers(seen.op, event.header.repairs) and not self._is_memory_whole:
-                return lack or "a repair may remember calls that the log does not show"
+            # A mismatch is a violation only if the log shows all that the call depends on.
+            if repair_wrappers(logged.op, event.header.repairs) and not self._is_memory_whole:
+                return missing_data or "a repair may remember calls that the log does not show"
 
             def is_allowed_with(fewer: Repairs) -> bool:
                 """Return whether the call is allowed for a frontend with only these repairs."""
-                judged = logged_calls.judge_call(fronts, replace(seen, repairs=fewer), check)
+                judged = logged_calls.judge_call(frontends, replace(logged, repairs=fewer), check)
                 return isinstance(judged, list)
 
-            repair = missing_repair(seen.repairs, seen.op, is_allowed_with)
-            return lack or outcome._replace(clause=(repair or outcome).clause)
-        if not lack and not any(logged_calls.replay_exactly(each, seen, check) for each in fronts):
-            self._report.add_variation(event.place, logged_calls.allowed_variations(seen.op))
+            repair = missing_repair(logged.repairs, logged.op, is_allowed_with)
+            return missing_data or outcome._replace(clause=(repair or outcome).clause)
+        if not missing_data and not any(
+            logged_calls.replay_exactly(each, logged, check) for each in frontends
+        ):
+            self._report.add_variation(event.place, logged_calls.allowed_variations(logged.op))
         return outcome
 
-    def _track_hidden_state(self, event: LogEvent, seen: LoggedCall, front: Frontend) -> None:
+    def _track_hidden_state(self, event: LogEvent, logged: LoggedCall, frontend: Frontend) -> None:
         """Update what logged states leave out: options, journal, and what repairs remember."""
-        op, self._memory = seen.op, front
+        op, self._memory = logged.op, frontend
         self._is_memory_whole |= op == "open" and event.header.kinds >= CHANGING
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
-            self.options = front.options if op == "open" or self.options else None
+            self.options = frontend.options if op == "open" or self.options else None
         if op == "take_journal":
             self._journal = ()
-        elif seen.effects and self._journal is not None:
-            is_kept = not seen.brings_view and len(self._journal) < JOURNAL
-            self._journal = self._journal + (front.journal or ()) if is_kept else None
+        elif logged.effects and self._journal is not None:
+            is_kept = not logged.brings_view and len(self._journal) < JOURNAL
+            self._journal = self._journal + (frontend.journal or ()) if is_kept else None
 
-    def _note_learned_ends(self, seen: LoggedCall, front: Frontend, before: Stamp) -> None:
+    def _note_learned_ends(self, logged: LoggedCall, frontend: Frontend, before: Stamp) -> None:
         """[RFR-35] Note the ranges whose real end the frontend learns from this call.
 
         The call is rerun with all offset counters marked as guesses, to see which it confirms.
         """
-        guessing = replace(front, guessed=frozenset(before.ranges))
-        found = logged_calls.replay_on_reference(guessing, seen)
+        guessing = replace(frontend, guessed=frozenset(before.ranges))
+        found = logged_calls.replay_on_reference(guessing, logged)
         if found and len(self._learned) < RANGES:
             self._learned.update(each for each in before.ranges if is_end_known(found[0], each))
 
-    def _judge_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> None:
+    def _judge_unstamped(self, event: LogEvent, logged: LoggedCall, read: Read | None) -> None:
         """Judge a call whose event has no states, from what earlier events show."""
-        outcome, kind = self._run_unstamped(event, seen, read), KIND_OF[seen.op]
+        outcome, kind = self._run_unstamped(event, logged, read), KIND_OF[logged.op]
         reason = outcome if isinstance(outcome, str) else ""
         self._report.tally["continuity", reason] += 1
-        if seen.op in INSTALLS:
+        if logged.op in INSTALLS:
             self._report.tally["views", reason] += 1
         if isinstance(outcome, str):
             self.skip_call(event, outcome)
             return
-        self._report.tally[kind, why_reply_missing(seen)] += 1
+        self._report.tally[kind, why_reply_missing(logged)] += 1
         if isinstance(outcome, Mismatch):
             self._report_mismatch(event, kind, outcome, self._changed)
             self.forget_state()
-        elif not CALLS[seen.op].is_query:
+        elif not CALLS[logged.op].is_query:
             changed = self._changed if outcome == self._states else (*self._changed, event.place)
-            begun = (self._states or outcome)[0]
-            self._planned = planned_ranges(seen.op, seen.args, begun, outcome[0], self._planned)
+            before = (self._states or outcome)[0]
+            self._planned = planned_ranges(
+                logged.op, logged.args, before, outcome[0], self._planned
+            )
             self._last, self._journal, self._is_memory_whole = LastStamps(), None, False
             self._changed, self.options = changed[-2:], outcome[0].options
+            # To bound memory, give up tracking the state once it grows too large.
             is_small = len(outcome) <= STATES and len(outcome[0].journal or ()) < JOURNAL
             self._states = outcome if is_small else []
 
-    def _run_unstamped(self, event: LogEvent, seen: LoggedCall, read: Read | None) -> Outcome:
+    def _run_unstamped(self, event: LogEvent, logged: LoggedCall, read: Read | None) -> Outcome:
         """Replay a call from the states that earlier events imply, and return the `Outcome`."""
-        op = seen.op
-        fronts = [BLANK] if op == "open" else self._states
-        if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":
+        op = logged.op
+        frontends = [BLANK] if op == "open" else self._states
+        if not frontends or not event.header.kinds >= CHANGING or logged.mode != "raft":
             return "no stamp, and the state does not follow from earlier events"
-        if (op in INSTALLS and read is None) or seen.brings_view:
+        if (op in INSTALLS and read is None) or logged.brings_view:
             return "no stamp, and the view that came is not known"
         if op in INSTALLS and read is not None:
-            seen.args = {**seen.args, "view": installed_view(event.header.ring, read)}
-        options = fronts[0].options
-        is_free = op in stamped.PRODUCES and not stamped.is_placement_known(event, seen, fronts[0])
-        if is_free:
-            placing = with_logged_placement(options, seen)
-            fronts = [replace(each, options=placing) for each in fronts]
-        outcome = logged_calls.judge_call(fronts, replace(seen, planned=self._planned), None)
+            logged.args = {**logged.args, "view": installed_view(event.header.ring, read)}
+        options = frontends[0].options
+        is_placement_free = op in stamped.PRODUCES and not stamped.is_placement_known(
+            event, logged, frontends[0]
+        )
+        if is_placement_free:
+            placing = with_logged_placement(options, logged)
+            frontends = [replace(each, options=placing) for each in frontends]
+        outcome = logged_calls.judge_call(frontends, replace(logged, planned=self._planned), None)
         if isinstance(outcome, Mismatch):
-            return why_event_incomplete(event, seen, fronts[0]) or outcome
-        if len(fronts) == 1:
-            self._note_shown_repairs(fronts[0], seen, None)
-        return [replace(each, options=options) for each in outcome] if is_free else outcome
+            return why_event_incomplete(event, logged, frontends[0]) or outcome
+        if len(frontends) == 1:
+            self._note_shown_repairs(frontends[0], logged, None)
+        return (
+            [replace(each, options=options) for each in outcome] if is_placement_free else outcome
+        )
 
     def _count_view(self, read: Read | None) -> None:
         """Count an installed view in the report, as unchecked if what it read is unknown."""
@@ -314,31 +367,32 @@ class FrontendLog:
         self._report.tally["views", reason] += 1
 
     def _report_mismatch(
-        self, event: LogEvent, law: str, found: Mismatch, others: tuple[EventPlace, ...]
+        self, event: LogEvent, law: str, mismatch: Mismatch, others: tuple[EventPlace, ...]
     ) -> None:
         """Report a mismatch as a violation of `law`; `others` are the related events."""
         about = frozenset(log_format.ids_named_by(event.fields))
         self._report.add_impossible(
-            LogViolation(event.place, law, found.clause, str(found), others, about)
+            LogViolation(event.place, law, mismatch.clause, str(mismatch), others, about)
         )
 
 
 def judge_take_journal(
-    front: Frontend, seen: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
+    frontend: Frontend, logged: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
     """Judge a `take_journal` call from the journal's length and those commands that are known."""
-    clause = clause_of_call(seen.op)
-    if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
-        return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
-    if isinstance(seen.reply, list):
-        given = (log_format.parse_command(each, "reply") for each in seen.reply)
+    clause = clause_of_call(logged.op)
+    if isinstance(logged.reply, list) and len(logged.reply) != before.journal:
+        return Mismatch("the number of commands", before.journal, len(logged.reply), clause)
+    if isinstance(logged.reply, list):
+        given = (log_format.parse_command(each, "reply") for each in logged.reply)
+        # `in` consumes the generator, so this tests for a subsequence.
         if not all(each in given for each in known):
-            due = {"in this order, among others,": logged_calls.reply_json(seen.op, known)}
-            return Mismatch("reply", due, seen.reply, clause)
+            expected = {"in this order, among others,": logged_calls.reply_json(logged.op, known)}
+            return Mismatch("reply", expected, logged.reply, clause)
     if after != replace(before, journal=0):
         allowed = stamps.encode_stamp(replace(before, journal=0))
         return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), clause)
-    return [front]
+    return [frontend]
 
 
 def installed_view(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
@@ -346,52 +400,52 @@ def installed_view(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> Vie
 
     If logged states are given in `shown`, keep only the segments that they list or should list.
     """
-    found = {}
+    metadata_by_vnode = {}
     for vnode, version in read.items():
-        found[vnode] = known = (version and version.metadata) or vnodes.NOTHING
+        metadata_by_vnode[vnode] = known = (version and version.metadata) or vnodes.NOTHING
         if version is not None and shown:
             ranges = [pair for stamp in shown for pair in stamp.ranges.items()]
             ids = {each for _, one in ranges for each, _ in one.segments}
             ids.update(each for one, _ in ranges for each in version.tops.get(one, ())[-1:])
-            near = {each: known.segments[each] for each in ids if each in known.segments}
-            found[vnode] = replace(known, segments=Map(near))
-    return View(ring.ring, Map(found))
+            selected = {each: known.segments[each] for each in ids if each in known.segments}
+            metadata_by_vnode[vnode] = replace(known, segments=Map(selected))
+    return View(ring.ring, Map(metadata_by_vnode))
 
 
-def why_stamp_incomplete(event: LogEvent, before: Stamp, front: Frontend) -> str:
+def why_stamp_incomplete(event: LogEvent, before: Stamp, frontend: Frontend) -> str:
     """Return why a logged state is too incomplete to judge its call, or an empty string."""
     line = event.fields
-    due = stamps.required_ranges(line, log_format.ids_named_by(line), front.view)
-    topics = stamps.required_topics(line, due)
+    ranges = stamps.required_ranges(line, log_format.ids_named_by(line), frontend.view)
+    topics = stamps.required_topics(line, ranges)
     if event.name == "take_journal" or (
-        due <= before.ranges.keys() and topics <= before.topics.keys()
+        ranges <= before.ranges.keys() and topics <= before.topics.keys()
     ):
         return ""
     return "a stamp lacks a range or a topic that its call concerns"
 
 
-def why_event_incomplete(event: LogEvent, seen: LoggedCall, front: Frontend) -> str:
+def why_event_incomplete(event: LogEvent, logged: LoggedCall, frontend: Frontend) -> str:
     """Return why an event is too incomplete to judge its call, or an empty string."""
     if (
         "effects" not in event.fields
-        and CALLS[seen.op].effects
-        and not logged_calls.replay_on_reference(front, seen)
+        and CALLS[logged.op].effects
+        and not logged_calls.replay_on_reference(frontend, logged)
     ):
         return "an event does not list the effects of its call"
-    is_applied = any(getattr(got, "view", "") == "apply" for _, got in seen.effects)
+    is_applied = any(getattr(answer, "view", "") == "apply" for _, answer in logged.effects)
     if is_applied and event.header.brings_views:
         return "a command does not show the view that came with its answer"
-    match seen.reply:
-        case {"error": ["insufficient_domains", *_]} if front.options.min_domains is None:
+    match logged.reply:
+        case {"error": ["insufficient_domains", *_]} if frontend.options.min_domains is None:
             return "the options of the frontend are not known"
         case _:
-            return why_reply_missing(seen) if seen.op in stamped.PRODUCES else ""
+            return why_reply_missing(logged) if logged.op in stamped.PRODUCES else ""
 
 
-def why_reply_missing(seen: LoggedCall) -> str:
+def why_reply_missing(logged: LoggedCall) -> str:
     """Return a message if an event lacks a reply that the judge needs, else an empty string.
 
     A reply that is always `ok` may be left out.
     """
-    is_lacking = seen.reply == UNSAID and CALLS[seen.op].reply is not Ok
+    is_lacking = logged.reply == UNSAID and CALLS[logged.op].reply is not Ok
     return "an event has no reply" if is_lacking else ""

@@ -25,16 +25,16 @@ def one_object_per_line(batches: Iterable[Batch]) -> Iterator[Batch]:
 
     Raises UnreadableError for an object that is longer than a line may be.
     """
-    left = filter(None, batches)
-    first = next(left, None)
+    remaining = filter(None, batches)
+    first = next(remaining, None)
     if first is None or not BEGINNING.match(first[0][1]):
-        yield from chain([first or ()], left)
+        yield from chain([first or ()], remaining)
         return
     joiner = Joiner()
-    for batch in chain([first], left):
-        found = (each for number, raw in batch for each in joiner.add_line(number, raw))
-        while some := list(islice(found, AT_ONCE)):
-            yield some
+    for batch in chain([first], remaining):
+        lines = (each for number, raw in batch for each in joiner.add_line(number, raw))
+        while chunk := list(islice(lines, AT_ONCE)):
+            yield chunk
     if joiner.held:
         yield [(joiner.begun, bytes(joiner.held))]  # without a line end, so it counts as cut off
 
@@ -44,7 +44,9 @@ class Joiner:
 
     def __init__(self) -> None:
         self.held = bytearray()
+        """The text so far of the object that is still open."""
         self.begun = 0
+        """The number of the line on which that object began."""
         self._depth = 0
 
     def add_line(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
@@ -71,5 +73,5 @@ class Joiner:
 
 def text_as_line(number: int, between: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the text between two objects as a line, unless it is only array punctuation."""
-    if said := between.strip(PUNCTUATION):
-        yield number, said + b"\n"
+    if text := between.strip(PUNCTUATION):
+        yield number, text + b"\n"

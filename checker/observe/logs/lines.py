@@ -1,4 +1,13 @@
-"""Reads events from the lines of log files, and reports skipped, damaged or missing lines."""
+"""Reads events from the lines of log files, and reports skipped, damaged or missing lines.
+
+`LogFile` parses one file: a header, events, and a footer that marks the file as complete. The
+events of all files are merged by time, and `Numbering` then checks their sequence numbers (`n`).
+For example, if a node's event 7 follows its event 4, it is marked `is_behind_gap`. The checks then
+forget that node's state, so that the lost events cause no false alarm.
+
+A *flaw* is a problem of the log itself, as opposed to one of the cluster. A *mapping* is a user's
+file of rules that convert the lines of another log format into events.
+"""
 
 import heapq
 import re
@@ -45,6 +54,7 @@ PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
 """Matches a JSON object that is truncated before its first colon."""
 COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
 PLAIN = re.compile(rb"[ -~]{40,}")
+"""Matches a long run of printable ASCII."""
 SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
 """Matches ASCII text that was decoded as UTF-16 in the wrong byte order."""
 VARIED = 16
@@ -57,6 +67,7 @@ DISORDER = 1000
 """By how many milliseconds a node's events may be out of time order without a warning."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
+"""Our other file formats, each with what to tell a user who gives it as an event log."""
 
 
 @dataclass(slots=True)
@@ -89,6 +100,7 @@ class Numbering:
         for event in events:
             line, role = event.fields, (event.node, ROLES[event.name])
             number, last = line.get("n"), self._last.get(role)
+            # The usual case: the next number, from the same process and the same file.
             if (
                 last is not None
                 and last.number
@@ -107,16 +119,20 @@ class Numbering:
 
         Returns False if the event is a duplicate and should be skipped.
         """
-        place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
+        place = event.place
+        incarnation = event.fields.get("incarnation")
+        number = event.fields.get("n")
         self._report.has_unnumbered |= number is None
         last = known or LastEvent(incarnation, 0, 0, event.header)
         if known is None or last.header is not event.header:
             self._report.register_node(role[1], place, event.header)
+        # A second event 1 at the same time is a repeated line. At another time, it is a restart.
         is_restart = number == 1 and incarnation is None and place.time != last.begun
         if last.incarnation != incarnation or is_restart:
             # A node that started again may have lost its last lines.
             is_lost = known is not None or number not in {1, None}
         elif number is None or last.number is None:
+            # Without numbers, any unreadable line in between may have been this node's event.
             is_lost = last.damaged != self.damaged
             if last.header is not event.header:
                 is_lost = True
@@ -168,7 +184,7 @@ class LogFile:
         """How many events came since the last footer."""
         self._has_events = False
         self._has_footer = False
-        self._unfit = 0
+        self._first_unmatched_line = 0
         """The number of the first line since the last footer that may be a damaged event.
 
         This is a line that no rule of the mapping file matches.
@@ -224,6 +240,7 @@ class LogFile:
 
     def _parse_line(self, number: int, raw: bytes) -> Sequence[Item]:
         """Return a line's JSON object, or the mapping's events for it; raise if it is damaged."""
+        # The fast path, for a line that is one JSON object and nothing else.
         if raw.startswith(b"{"):
             try:
                 found = log_format.parse_json(raw)
@@ -250,10 +267,10 @@ class LogFile:
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.convert_line(found, raw) or [{}]
-        if not self._unfit and self._mapping.has_unmatched_text(found, raw):
-            self._unfit = number
-        is_narrow = "wide" not in self._report.flaws
-        if is_narrow and any(lines) and self._mapping.ignores_line(found, raw):
+        if not self._first_unmatched_line and self._mapping.has_unmatched_text(found, raw):
+            self._first_unmatched_line = number
+        is_unwarned = "wide" not in self._report.flaws
+        if is_unwarned and any(lines) and self._mapping.ignores_line(found, raw):
             said = (
                 "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
             )
@@ -266,9 +283,10 @@ class LogFile:
 
     def _refuse_binary(self, number: int, raw: bytes) -> None:
         """Raise an error if a line is compressed, binary or in another encoding."""
-        for magic, said in PACKED.items() if number == 1 else ():
-            if raw.startswith(magic):
-                raise CommandError(f"{self._name} is {said}")
+        if number == 1:
+            for magic, said in PACKED.items():
+                if raw.startswith(magic):
+                    raise CommandError(f"{self._name} is {said}")
         if b"\0" in raw and self._header is None:
             raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
         if b"\0" in raw or has_other_encoding(raw):
@@ -279,7 +297,7 @@ class LogFile:
         if isinstance(line, Exception):
             raise line
         if isinstance(line, otlp.TruncatedBody):
-            self._unfit, line = self._unfit or number, {}
+            self._first_unmatched_line, line = self._first_unmatched_line or number, {}
         name = line.get("event")
         if str(line.get("format")).startswith("malachi-"):
             self._read_header(number, line)
@@ -309,25 +327,31 @@ class LogFile:
 
     def _read_footer(self, number: int, footer: Line) -> bool:
         """Check a footer, reset the event count, and return whether no event is missing."""
-        due = None if footer.get("events") is None else count(footer["events"], "footer.events")
+        declared = (
+            None if footer.get("events") is None else count(footer["events"], "footer.events")
+        )
         counted, self._count, self._has_footer = self._count, 0, True
-        is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
-        if due is None:
+        is_complete = (
+            not (self._has_damage or self._first_unmatched_line)
+            if declared is None
+            else declared == counted
+        )
+        if declared is None:
             self._report_unmatched()
-        self._unfit, self._has_damage = 0, False
-        if due is not None and due != counted:
-            said = f"the footer counts {due} events, and there are {counted}"
+        self._first_unmatched_line, self._has_damage = 0, False
+        if declared is not None and declared != counted:
+            said = f"the footer counts {declared} events, and there are {counted}"
             if self._report.has_unnumbered:
                 said += "; without `n`, lost or repeated lines can make an event look impossible"
             self._report_flaw("footer", Exit.USAGE, number, said)
-        return is_whole
+        return is_complete
 
     def _report_unmatched(self) -> None:
         """Report text that fits no mapping rule as a possible lost event, once a footer is read."""
-        if self._unfit and self._has_footer:
+        if self._first_unmatched_line and self._has_footer:
             said = "text here fits no rule, and may be a damaged event: name other text in the"
             said += " mapping's `skip`, or give the footer the number of events"
-            self._report_flaw("unfit", Exit.UNDETERMINED, self._unfit, said)
+            self._report_flaw("unfit", Exit.UNDETERMINED, self._first_unmatched_line, said)
 
     def _read_header(self, number: int, line: Line) -> None:
         """Begin a new recording with this header. Raises CommandError if the header is invalid."""
@@ -362,20 +386,20 @@ class LogFile:
             self._report_flaw("placement", Exit.OK, number, said)
         node, time, unit = line.get("node"), line.get("time"), self._header.time_unit
         if type(node) is not str or type(line.get("n", 0)) is not int:
+            # One of these two raises the error that names the invalid field.
             count(line.get("n", 0), "n")
             node = text(field(line, "node", ""), "node")
         if unit or type(time) is not int or not looks_like_milliseconds(time):
             time = parse_time(field(line, "time", ""), "time", unit)
         until = parse_time(line["until"], "until", unit) if "until" in line else time
         self._header.is_ended, self._header.until = False, time
-        place = tuple.__new__(
-            log_format.EventPlace, (time, self._name, number, node, name)
-        )  # in half the time
+        # This takes half the time of calling `EventPlace`.
+        place = tuple.__new__(log_format.EventPlace, (time, self._name, number, node, name))
         return LogEvent(name, node, place, until, line, self._header)
 
-    def _report_flaw(self, sort: str, code: Exit, number: int, said: str) -> None:
+    def _report_flaw(self, sort: str, code: Exit, number: int, message: str) -> None:
         """Report a problem of the log at a line of this file."""
-        self._report.add_flaw(sort, code, f"{self._name}:{number}: {said}")
+        self._report.add_flaw(sort, code, f"{self._name}:{number}: {message}")
 
 
 def known_event_name(line: Line) -> str | None:
@@ -398,19 +422,22 @@ def drain_events(ahead: list[LogEvent]) -> list[LogEvent]:
 
 
 def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
-    """Return a line's JSON object, or None. Raises JSONDecodeError or MalformedError if damaged."""
-    begun = OBJECT.search(raw)
-    before = raw[: begun.start() if begun else None]
-    if b'"event":' in before:
+    """Return a line's JSON object, or None. Raises JSONDecodeError or MalformedError if damaged.
+
+    A logger may have put text around the object, as in `12:00 [info] {"event": ...} pid=7`.
+    """
+    opening = OBJECT.search(raw)
+    prefix = raw[: opening.start() if opening else None]
+    if b'"event":' in prefix:
         raise MalformedError("the beginning of this line is missing; it counts as a lost event")
-    if begun is None:
+    if opening is None:
         return None
-    if PIECE.search(before):
+    if PIECE.search(prefix):
         raise MalformedError("a line that was cut off runs into this one; both count as lost")
     end = raw.rfind(b"}") + 1
     found: Line
     try:
-        found = log_format.parse_json(raw[begun.start() : None if b"{" in raw[end:] else end])
+        found = log_format.parse_json(raw[opening.start() : None if b"{" in raw[end:] else end])
     except orjson.JSONDecodeError as error:
         # Only in our own format can an event be told from a logger's object behind it.
         if not is_native or not is_logger_suffix(error.doc[error.pos :]):
@@ -419,20 +446,21 @@ def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
     return found
 
 
-def is_logger_suffix(behind: str) -> bool:
+def is_logger_suffix(suffix: str) -> bool:
     """Return whether the text after a JSON object looks like a logger's metadata, not an event."""
-    is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
-    return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
+    is_closed = suffix.count("{") == suffix.count("}") and suffix.find("{") < suffix.find("}")
+    return is_closed and not re.search(r'"(event|node|footer|format)"', suffix)
 
 
 def has_other_encoding(raw: bytes) -> bool:
     """Return whether a line seems to be binary, or in another encoding than its file."""
     if raw.isascii():
         return False
-    said = raw.decode(errors="replace")
-    rows = PLAIN.findall(said.encode("utf-16-le")) + SWAPPED.findall(said)
-    is_binary = said.count("\N{REPLACEMENT CHARACTER}") > max(len(said) // 3, VARIED)
-    return is_binary or any(len(set(each)) >= VARIED for each in rows)
+    decoded = raw.decode(errors="replace")
+    # Undo each possible wrong decoding as UTF-16, and see whether ASCII text appears.
+    ascii_runs = PLAIN.findall(decoded.encode("utf-16-le")) + SWAPPED.findall(decoded)
+    is_binary = decoded.count("\N{REPLACEMENT CHARACTER}") > max(len(decoded) // 3, VARIED)
+    return is_binary or any(len(set(each)) >= VARIED for each in ascii_runs)
 
 
 def why_invalid(raw: bytes, error: orjson.JSONDecodeError) -> str:
@@ -485,8 +513,8 @@ def events_from_lines(
 ) -> Iterator[LogEvent]:
     """Yield the events of a log whose lines are already in memory."""
     numbering = Numbering(report)
-    left = (each for each in enumerate(lines, 1) if not each[1].isspace())
-    batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
+    numbered = (each for each in enumerate(lines, 1) if not each[1].isspace())
+    batches = iter(lambda: list(islice(numbered, AHEAD // LINE)), [])
     return numbering.deduplicate(
         LogFile(name, report, numbering).parse_events(one_object_per_line(batches))
     )

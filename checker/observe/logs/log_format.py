@@ -1,6 +1,12 @@
 """The format malachi-events/1: kinds of events, the header, and the values in an event.
 
 Arguments, effects and replies are written as in a recording.
+
+A log has one JSON object per line: a header, the events, and a footer. Each event gives its name,
+its node and its time. The header lists the *kinds* (groups of event names) that are logged
+completely, so that the checks know when the absence of an event means something.
+
+Each parser takes a JSON value (`term`), and the `name` of its field for error messages.
 """
 
 import json
@@ -149,9 +155,11 @@ def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
     return json.loads(raw) if LONG in raw.translate(ZEROS) else found
 
 
-def contains_event(said: str) -> bool:
+def contains_event(log_text: str) -> bool:
     """Return whether a text contains the `event` field of a known event, even if escaped."""
-    return any(name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', said))
+    return any(
+        name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', log_text)
+    )
 
 
 def without_nulls(term: Line) -> Line:
@@ -260,6 +268,7 @@ def parse_record(term: terms.Term, name: str) -> vocabulary.Record:
     """Parse a record that is logged with its key and value, or with its hash and size."""
     given: Any = terms.fields(term, name)
     key, value, offset = given.get("key", 0), given.get("value"), given.get("offset")
+    # The fast path, for a record with just a key and a value.
     is_plain = type(value) is str and "hash" not in given and "headers" not in given
     if is_plain and type(key) is str and (offset is None or type(offset) is int):
         return vocabulary.Record(key.encode(), value.encode(), offset=given.get("offset"))
@@ -269,6 +278,8 @@ def parse_record(term: terms.Term, name: str) -> vocabulary.Record:
     if given.get("hash") is None:
         plain: vocabulary.Record = codec_for(vocabulary.Record).decode(shown, name)
         return plain
+    # The content is withheld. Build a record with the logged hash and size, because these decide
+    # its range and when its segment is full.
     record: vocabulary.Record = codec_for(vocabulary.Record).decode(
         {"key": None, "value": "", **shown}, name
     )
@@ -318,8 +329,11 @@ def parse_listed_segment(term: terms.Term, name: str) -> tuple[SegmentId, Segmen
     given = terms.fields(term, name)
     start = Offset(whole(terms.field(given, "start_offset", name), name))
     known = {each: given.get(each) for each in ("id", "range_id", "replica_set", "state")}
-    one, segment = codec_for(tuple[SegmentId, Segment]).decode({**known, "start_offset": 0}, name)
-    return one, replace(segment, start_offset=start)
+    # The codec refuses a negative offset, so the real one is put in afterwards.
+    segment_id, segment = codec_for(tuple[SegmentId, Segment]).decode(
+        {**known, "start_offset": 0}, name
+    )
+    return segment_id, replace(segment, start_offset=start)
 
 
 brokers_of: Reader[tuple[Broker, ...]] = with_cache(codec_for(tuple[Broker, ...]).decode)
@@ -333,12 +347,12 @@ def parse_roll(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSO
     """
     match term:
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
-            one = parse_segment_id(term.get("segment_id"), f"{name}.segment_id")
+            segment_id = parse_segment_id(term.get("segment_id"), f"{name}.segment_id")
             range_id = range_id_of(term.get("range_id"), f"{name}.range_id")
-            return Roll(range_id, one, Broker(primary), Offset(start), term["fence_sent_at"])
+            return Roll(range_id, segment_id, Broker(primary), Offset(start), term["fence_sent_at"])
         case _:
-            found: Roll = codec_for(Roll).decode(term, name)
-            return found
+            roll: Roll = codec_for(Roll).decode(term, name)
+            return roll
 
 
 OWN: Mapping[str, Reader[Any]] = {
@@ -351,6 +365,7 @@ OWN: Mapping[str, Reader[Any]] = {
     ),
     "commands": lambda term, name: tuple([parse_command(each, name) for each in items(term, name)]),
 }
+"""The arguments that are parsed differently in an event log than in a recording."""
 READERS = {
     call: [
         (name, one.said_as, f"args.{one.said_as}", OWN.get(name, one.form.decode))
@@ -358,35 +373,36 @@ READERS = {
     ]
     for call, arguments in recorded_calls.ARGUMENTS.items()
 }
+"""For each argument of each call: its name, its JSON key, its path for errors, and its parser."""
 
 
 def parse_arguments(call: str, term: terms.Term) -> dict[str, Any]:
     """Parse the arguments of a logged call. Raises MalformedError if a required one is missing."""
-    given, found = terms.fields(term, "args"), {}
-    for name, said_as, path, read in READERS[call]:
-        if said_as in given:
-            value = given[said_as]
-            found[name] = value if read is whole and type(value) is int else read(value, path)
+    given, arguments = terms.fields(term, "args"), {}
+    for name, json_key, path, read in READERS[call]:
+        if json_key in given:
+            value = given[json_key]
+            arguments[name] = value if read is whole and type(value) is int else read(value, path)
         elif recorded_calls.ARGUMENTS[call][name].is_needed:
             raise MalformedError(f"{path} is missing")
-    return found
+    return arguments
 
 
 def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any value of JSON
     """Yield the range and segment ids in a JSON value, except under `error` and `records`."""
-    left = [term]
-    while left:
-        one = left.pop()
-        if type(one) is dict:
-            left += [each for key, each in one.items() if key not in {"error", "records"}]
-        elif type(one) is list:
-            match one:
+    pending = [term]
+    while pending:
+        value = pending.pop()
+        if type(value) is dict:
+            pending += [each for key, each in value.items() if key not in {"error", "records"}]
+        elif type(value) is list:
+            match value:
                 case [str(), int()]:
-                    yield RangeId(*one)
+                    yield RangeId(*value)
                 case [[str(), int()], int()]:
-                    yield SegmentId(RangeId(*one[0]), one[1])
+                    yield SegmentId(RangeId(*value[0]), value[1])
                 case _:
-                    left += one
+                    pending += value
 
 
 def ids_named_by(line: Line) -> set[RangeId | SegmentId]:
@@ -403,6 +419,6 @@ def effects_in(line: Line) -> list[Line]:
     return cast("list[Line]", effects)
 
 
-def range_of(one: RangeId | SegmentId) -> RangeId:
+def range_of(some_id: RangeId | SegmentId) -> RangeId:
     """Return the range that an id belongs to; the id may be of a range or of a segment."""
-    return one.range_id if isinstance(one, SegmentId) else one
+    return some_id.range_id if isinstance(some_id, SegmentId) else some_id

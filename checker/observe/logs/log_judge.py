@@ -3,6 +3,13 @@
 The events of each node are in order, but there is no order between nodes. A frontend's call may
 name an index in the control plane's replicated log. Such a call waits until that entry has been
 read.
+
+For example, a frontend logs that it refreshed its view at index 12, but the control plane's file
+has been read only up to entry 10. The refresh and all later calls of that frontend are queued until
+entry 12 comes. The view can then be compared with the metadata at that index.
+
+A *vnode* is a shard of the control plane, a *page* is the reply to a consumer's read, and a *stamp*
+is the state that a frontend logs with a call.
 """
 
 from collections import OrderedDict, deque
@@ -44,7 +51,9 @@ WAITING = 10_000
 NODES = 1024
 """The most frontends that the judge tracks. The same limit applies to stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
+"""The calls that depend on a range's keys and ancestors."""
 SEEDS = frozenset({"seed_range_state", "seed_unrecovered_range"})
+"""The calls that end a frontend's attempt to recover a range's end offset."""
 Indexes = list[tuple[VnodeId, int]]
 
 
@@ -108,16 +117,19 @@ class EventLogJudge:
         if vnode not in ring.vnodes:
             raise wrong_value("vnode", "among the header's `vnodes`: list it there", vnode)
         log = self._logs.get(vnode) or self._logs.setdefault(vnode, CommandLog(self.report))
-        last, since = log.index, log.time
-        found = None
+        previous_index, previous_time = log.index, log.time
+        entry = None
         if event.name == "snapshot":
             self.segments.note_snapshot(event, log.load_snapshot(event))
         else:
-            found = log.judge_entry(event)
-        if log.index > last and (not found or line.get("previous", log.index - 1) != last):
-            self.segments.note_missing_commands(since, event.place.time)
-        if found:
-            self.segments.note_entry(event, vnode, *found)
+            entry = log.judge_entry(event)
+        # The index advanced over commands that were not replayed.
+        if log.index > previous_index and (
+            not entry or line.get("previous", log.index - 1) != previous_index
+        ):
+            self.segments.note_missing_commands(previous_time, event.place.time)
+        if entry:
+            self.segments.note_entry(event, vnode, *entry)
 
     def _judge_store_event(self, event: LogEvent) -> None:
         """Judge a store's event, and record what it shows about its segment."""
@@ -127,6 +139,7 @@ class EventLogJudge:
         store = self._stores[node]
         if len(self._stores) > NODES:
             self._stores.popitem(last=False)
+            # This store may itself have been evicted before, so its past counts as unknown.
             store.note_gap(event)
         if copy := store.judge_event(event):
             self.segments.note_answer(event, copy)
@@ -143,7 +156,7 @@ class EventLogJudge:
             try:
                 needed = indexes_read(event) + command_indexes(event)
             except (MalformedError, RecursionError):
-                needed = []  # it is told when the event is judged
+                needed = []  # the error is reported when the call is checked
         if node not in self._waiting and (not needed or self._has_entries(needed)):
             self._catch_malformed(self._judge_call, event)
             return
@@ -180,44 +193,47 @@ class EventLogJudge:
             frontend.skip_call(event, "an event does not give the arguments of its call")
             frontend.duties = Duties()  # the call may be a restart
             return
-        seen = event.prepared.seen if type(event.prepared) is StampedCall else parse_call(event)
-        read = self._vnode_states_read(event, seen) if op in INSTALLS else None
-        frontend.judge_event(event, seen, read)
-        is_unread = op in INSTALLS and read is None
-        if is_unread and "before" in event.fields and installs_view_as_read(event):
+        logged = event.prepared.seen if type(event.prepared) is StampedCall else parse_call(event)
+        read = self._vnode_states_read(event, logged) if op in INSTALLS else None
+        frontend.judge_event(event, logged, read)
+        # Without the control plane's log, a view can still be compared with other frontends' views.
+        is_source_unknown = op in INSTALLS and read is None
+        if is_source_unknown and "before" in event.fields and installs_view_as_read(event):
             after = parse_stamp(event.fields.get("after", {}), "after", stamped.stamp_before(event))
-            self._views.check_installed(event, after, indexes_reached(event, seen))
+            self._views.check_installed(event, after, indexes_reached(event, logged))
         if op in PRODUCES:
             self.report.produces += 1
         if op in ROUTING:
             self.segments.consumers.note_ranges(event)
-        self._note_duties(event, seen, frontend)
+        self._note_duties(event, logged, frontend)
         if op in PAGES and logs_reads(event):
-            self._note_omissions(event, seen, frontend.duties)
-        if seen.effects:
+            self._note_omissions(event, logged, frontend.duties)
+        if logged.effects:
             self._compare_replies(event)
-        if seen.effects or "segment" in seen.args or "roll" in seen.args:
-            self._collect_answers(event, seen, frontend.duties)
+        if logged.effects or "segment" in logged.args or "roll" in logged.args:
+            self._collect_answers(event, logged, frontend.duties)
 
-    def _note_duties(self, event: LogEvent, seen: LoggedCall, frontend: FrontendLog) -> None:
+    def _note_duties(self, event: LogEvent, logged: LoggedCall, frontend: FrontendLog) -> None:
         """Note which records a frontend must know of after a refresh or a recovery."""
-        if seen.op in INSTALLS:
+        if logged.op in INSTALLS:
             indexes, entries = indexes_read(event), {}
-            for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
+            for vnode in {*event.header.ring.vnodes} - {*logged.args.get("unreachable", ())}:
                 log, index = self._logs.get(vnode), dict(indexes).get(vnode, -1)
                 version = log.versions.get(index) if log else None
                 entries[vnode] = version.place if version else None
             frontend.duties.note_view(event, entries, frontend.time)
-        elif seen.op in SEEDS:
-            frontend.duties.note_recovery(event, seen.args["range"], seen.args.get("next_offset"))
+        elif logged.op in SEEDS:
+            frontend.duties.note_recovery(
+                event, logged.args["range"], logged.args.get("next_offset")
+            )
         frontend.time = event.place.time
 
-    def _note_omissions(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
+    def _note_omissions(self, event: LogEvent, logged: LoggedCall, duties: Duties) -> None:
         """Note which offsets a consumer's page omits, and how far it read each ancestor range.
 
         The range's ancestors come from the stamp, or else from the control plane's log.
         """
-        range_id, is_stamped = seen.args["range"], "before" in event.fields
+        range_id, is_stamped = logged.args["range"], "before" in event.fields
         if is_stamped:
             block = stamped.stamp_before(event).ranges.get(range_id, NOTHING).block
         else:
@@ -226,15 +242,15 @@ class EventLogJudge:
             block = version.metadata.ranges.get(range_id) if version and version.metadata else None
         if block is None:
             return
-        if seen.op == "read_consume":
-            self.segments.consumers.note_page(event, seen, block.parents)
+        if logged.op == "read_consume":
+            self.segments.consumers.note_page(event, logged, block.parents)
         is_certain = is_stamped or not block.parents
-        for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
-            self.segments.delivery.note_omission(each, duties.duty_for(each.range_id))
+        for omission in omissions_of(event, logged, block.parents, is_certain=is_certain):
+            self.segments.delivery.note_omission(omission, duties.duty_for(omission.range_id))
 
-    def _vnode_states_read(self, event: LogEvent, seen: LoggedCall) -> Read | None:
+    def _vnode_states_read(self, event: LogEvent, logged: LoggedCall) -> Read | None:
         """Return the state of each control plane shard that a call read; None if one is unknown."""
-        indexes = indexes_reached(event, seen)
+        indexes = indexes_reached(event, logged)
         read = {}
         for vnode in event.header.ring.vnodes:
             log, index = self._logs.get(vnode), indexes.get(vnode, -1)
@@ -251,6 +267,7 @@ class EventLogJudge:
             entry = [effect["request"], effect["reply"]]
             reply = log_format.command_reply_of(entry[1], "reply")
             is_unrouted = isinstance(reply, UnknownCommand) and "index" not in effect  # [RNG-49]
+            # Such a reply does not come from the replicated log, so there is nothing to compare.
             if is_unrouted or isinstance(reply, Failed | Unexpected):
                 continue
             vnode, index = vnode_and_index(event.header, effect)
@@ -261,41 +278,41 @@ class EventLogJudge:
                 continue
             self.report.tally["replies", ""] += 1
             if version.entry != entry:
-                said = str(Mismatch(f"entry {index}, as it was heard,", version.entry, entry))
+                message = str(Mismatch(f"entry {index}, as it was heard,", version.entry, entry))
                 about = frozenset(log_format.ids_named_by(event.fields))
                 self.report.add_impossible(
-                    LogViolation(event.place, "replies", "RNG-43", said, (version.place,), about)
+                    LogViolation(event.place, "replies", "RNG-43", message, (version.place,), about)
                 )
 
-    def _collect_answers(self, event: LogEvent, seen: LoggedCall, duties: Duties) -> None:
+    def _collect_answers(self, event: LogEvent, logged: LoggedCall, duties: Duties) -> None:
         """Record the answers that a call got from stores and the control plane, by segment.
 
         `Segments` compares them with what those nodes logged themselves.
         """
-        segments, args, is_page = self.segments, seen.args, seen.op in PAGES
-        for effect, got in seen.effects:
+        segments, args, is_page = self.segments, logged.args, logged.op in PAGES
+        for effect, answer in logged.effects:
             if isinstance(effect, CommandEffect):
-                segments.note_command(event, effect.command, got.reply)
-            elif isinstance(effect, ReplicateEffect) and isinstance(got, Appended):
+                segments.note_command(event, effect.command, answer.reply)
+            elif isinstance(effect, ReplicateEffect) and isinstance(answer, Appended):
                 segments.note_acknowledged(
-                    event, duties, effect.segment, got.last, len(effect.records)
+                    event, duties, effect.segment, answer.last, len(effect.records)
                 )
-            elif isinstance(effect, ReplicateEffect) and isinstance(got, Sealed):
-                segments.add_claim(event, effect.segment, "refused", got.end_offset)
-            elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
+            elif isinstance(effect, ReplicateEffect) and isinstance(answer, Sealed):
+                segments.add_claim(event, effect.segment, "refused", answer.end_offset)
+            elif isinstance(effect, ReadEffect) and isinstance(answer, Eof):
                 segments.note_eof(event, effect)
             elif (
                 isinstance(effect, ReadEffect)
                 and is_page
-                and isinstance(got, Records)
-                and got.records
+                and isinstance(answer, Records)
+                and answer.records
             ):
-                segments.note_read(event, effect, got.records)
-        if seen.op == "adopt_offsets":
+                segments.note_read(event, effect, answer.records)
+        if logged.op == "adopt_offsets":
             segments.note_acknowledged(event, duties, args["segment"], args["last"])
-        elif seen.op == "forget_sealed":
+        elif logged.op == "forget_sealed":
             segments.add_claim(event, args["segment"], "refused", args["end_offset"])
-        elif KIND_OF[seen.op] == "seal":
+        elif KIND_OF[logged.op] == "seal":
             roll = args["roll"]
             segments.facts_of(roll.segment_id, event.until).replicas.add(roll.primary)
             segments.add_claim(event, roll.segment_id, "fenced", args["end_offset"])
@@ -318,9 +335,9 @@ def indexes_read(event: LogEvent) -> Indexes:
     return [(vnode, count(index, "index")) for vnode in ring.vnodes]
 
 
-def indexes_reached(event: LogEvent, seen: LoggedCall) -> dict[VnodeId, int]:
+def indexes_reached(event: LogEvent, logged: LoggedCall) -> dict[VnodeId, int]:
     """Map each vnode (control plane shard) to the log index that a call read; 0 if unreachable."""
-    return dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
+    return dict(indexes_read(event)) | dict.fromkeys(logged.args.get("unreachable", ()), 0)
 
 
 def command_indexes(event: LogEvent) -> Indexes:
@@ -335,10 +352,14 @@ def command_indexes(event: LogEvent) -> Indexes:
 def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tuple[VnodeId, int]:
     """Return the vnode and log index of a command. The index is 0 if either is unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
+    _, first_vnode = ring.ring[0]
     if len(ring.ring) == 1:
-        return ring.ring[0][1], index
+        return first_vnode, index
+
     topic = vnodes.topic_of(log_format.parse_command(effect.get("request"), "effects.request"))
-    return (topic and vnodes.route(ring, topic)) or ring.ring[0][1], index if topic else 0
+    if not topic:
+        return first_vnode, 0
+    return vnodes.route(ring, topic) or first_vnode, index
 
 
 def judge_events(

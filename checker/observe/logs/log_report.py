@@ -1,4 +1,10 @@
-"""The report on an event log: its violations, and how completely each invariant was checked."""
+"""The report on an event log: its violations, and how completely each invariant was checked.
+
+The report keeps four things apart. An *impossible* event is one that no correct node could log,
+such as an append to a fenced copy. *Harm* is a broken guarantee to clients, such as a lost record.
+A *hint* suggests harm without proving it. A *flaw* is a problem of the log itself, such as a
+missing line.
+"""
 
 from bisect import insort
 from collections import Counter, defaultdict
@@ -30,6 +36,7 @@ KEPT = 1000
 Further ones are only counted.
 """
 TOLD = 10
+"""The most violations or node names that the text report lists."""
 IDLE = "no event puts it to the test"
 LOG = "the event log"
 PARTIAL = "partial log"
@@ -86,16 +93,16 @@ class LogViolation(NamedTuple):
     contradicts: tuple[EventPlace, ...] = ()
     about: frozenset[RangeId | SegmentId] = frozenset()
 
-    def report_lines(self, word: str) -> Iterator[str]:
-        """Yield this violation's report lines; `word` labels it "impossible" or "harm"."""
-        yield f"{self.place}: {word}"
+    def report_lines(self, label: str) -> Iterator[str]:
+        """Yield this violation's report lines; `label` labels it "impossible" or "harm"."""
+        yield f"{self.place}: {label}"
         yield f"  {self.text}"
         yield f"  {self.clause}: {sentence_of(self.clause)}"
         yield from (f"  contradicts {each}" for each in self.contradicts)
 
-    def as_item(self, word: str) -> Failed:
-        """Return this violation as a failed item; `word` labels it "impossible" or "harm"."""
-        return Failed(str(self.place), self.text, word)
+    def as_item(self, label: str) -> Failed:
+        """Return this violation as a failed item; `label` labels it "impossible" or "harm"."""
+        return Failed(str(self.place), self.text, label)
 
     def as_json(self) -> dict[str, object]:
         """Return this violation as an object of the JSON report."""
@@ -150,6 +157,7 @@ class LogReport:
     variations: dict[str, Variation] = field(default_factory=dict)
     signs: list[LossHint] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
+    """How many violations and flaws of each sort were found, including those not kept."""
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
     """Counts the skipped checks, by invariant and by the reason for skipping.
 
@@ -203,26 +211,26 @@ class LogReport:
         for kind in set(log_format.ROLES[role]) - header.kinds - {"command"}:
             self.lacking.setdefault(kind, place.file)
 
-    def add_impossible(self, found: LogViolation) -> None:
+    def add_impossible(self, violation: LogViolation) -> None:
         """Record an event that no correct node could have logged."""
-        self._add_violation("impossible", self.impossible, found)
+        self._add_violation("impossible", self.impossible, violation)
 
-    def add_harm(self, found: LogViolation) -> None:
+    def add_harm(self, violation: LogViolation) -> None:
         """Record harm: a guarantee to clients was broken."""
-        self._add_violation("harm", self.harm, found)
+        self._add_violation("harm", self.harm, violation)
 
     def add_variation(self, place: EventPlace, allowance: str) -> None:
         """Count a call that differs from the reference in a way that the specification allows."""
         first, times, _ = self.variations.get(place.name, (place, 0, allowance))
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
-    def _add_violation(self, sort: str, kept: list[LogViolation], found: LogViolation) -> None:
+    def _add_violation(self, sort: str, kept: list[LogViolation], violation: LogViolation) -> None:
         """Count and announce a violation, and add it to `kept` if it is among the earliest."""
         self.counts[sort] += 1
-        insort(kept, found, key=lambda each: each.place)
+        insort(kept, violation, key=lambda each: each.place)
         del kept[KEPT:]
         if self.announce:
-            self.announce(sort, found)
+            self.announce(sort, violation)
 
     def add_flaw(self, sort: str, code: Exit, text: str) -> None:
         """Count a flaw of the log itself. Only the first of each sort is kept for the report."""
@@ -269,6 +277,7 @@ class LogReport:
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
             total, judged = reasons.total(), reasons.pop("", 0)
             reason = reasons.most_common(1)[0][0] if reasons else ""
+            # A gap in what is logged at all takes precedence over the reasons of single events.
             if missing := [kind for kind in law.kinds if kind not in self.kinds]:
                 reason = f"the header's kinds lack {', '.join(missing)}"
             elif kind := next((each for each in law.kinds if each in self.lacking), None):
@@ -333,6 +342,7 @@ class LogReport:
 
     def _items_of_checks(self, required: Collection[str] | None) -> Iterator[Item]:
         """Yield the result of each required check that has found no harm."""
+        # A check is idle if no event needed it. By default that is fine, unless all are idle.
         shares = [each for each in self.coverage() if required is None or each.law in required]
         idle = [share.law for share in shares if share.reason == IDLE]
         may_be_idle = required is None and len(idle) < len(shares)
@@ -368,13 +378,15 @@ class LogReport:
             nodes = ", ".join(nodes_phrase(*each) for each in sorted(self.nodes.items()))
             calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
-        said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
+        summary = (
+            f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
+        )
         if self.harm:
-            said += f"; harm in {self._harmed_segments}"
+            summary += f"; harm in {self._harmed_segments}"
         if self.events and not self.impossible:
-            whole = sum(not each.reason for each in self.coverage())
-            said += f"; {whole} of {len(LAWS)} checks complete"
-        yield said
+            complete = sum(not each.reason for each in self.coverage())
+            summary += f"; {complete} of {len(LAWS)} checks complete"
+        yield summary
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
         """Yield the report's lines on how completely the log allowed each check to be judged."""

@@ -3,6 +3,10 @@
 The documented behaviour is tried first. If the call differs from it, every alternative that the
 conformance tests allow is tried: the choices that the specification leaves open
 (`spec/freedoms.py`), and the remedies of findings.
+
+For example, the log says that a produce sent one batch and got `sealed` back. The reference runs
+the same produce, and `Replay` gives it that answer. Three things must then agree with the log, in
+this order: the requests that it made (its *effects*), its reply, and its state afterwards.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -33,6 +37,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Offset, PolicyName, RangeId, TopicPolicy
 
 UNSAID = "(absent)"
+"""Stands for a reply or a request that the log does not have."""
 SHOWN_EQUAL = 4
 """If more leading items of two lists agree, a report leaves them out to show the difference."""
 UNANSWERED = Failed("never asked")
@@ -129,11 +134,12 @@ class Replay:
     Raises OtherEffectError if a request differs from the logged one.
     """
 
-    __slots__ = ("_seen", "left")
+    __slots__ = ("_logged", "left")
 
-    def __init__(self, seen: LoggedCall) -> None:
-        self._seen = seen
-        self.left = iter(seen.effects)
+    def __init__(self, logged: LoggedCall) -> None:
+        self._logged = logged
+        self.left = iter(logged.effects)
+        """The logged requests that the reference has not made yet, with their answers."""
 
     def command(self, view: View, command: Command) -> tuple[View, Any]:
         """Return the new view and the logged reply for a command to the control plane."""
@@ -152,7 +158,7 @@ class Replay:
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Return the topic policy with this name."""
-        return self._seen.policies.get(name)
+        return self._logged.policies.get(name)
 
     def _next_answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
         """Return the logged answer; raise OtherEffectError if the log has another request."""
@@ -162,60 +168,77 @@ class Replay:
         return answered
 
 
-def replay_on_reference(front: Frontend, seen: LoggedCall) -> Answered | None:
+def replay_on_reference(frontend: Frontend, logged: LoggedCall) -> Answered | None:
     """Run a logged call on the reference with its repairs; return the frontend and the reply.
 
     Returns None if the reference's effects differ from the logged ones.
     """
-    replay, call = Replay(seen), CALLS[seen.op]
+    replay, call = Replay(logged), CALLS[logged.op]
     try:
-        if repairs := seen.repairs.demanded:
-            repaired = with_repair_changes(OPERATIONS[seen.op], repairs)
-            found = repaired.run(front, {**call.later, **seen.args}, replay)
+        if repairs := logged.repairs.demanded:
+            repaired = with_repair_changes(OPERATIONS[logged.op], repairs)
+            found = repaired.run(frontend, {**call.later, **logged.args}, replay)
         else:
-            found = call.run(front, seen.args, replay)
+            found = call.run(frontend, logged.args, replay)
     except OtherEffectError:
         return None
     return None if next(replay.left, None) else found
 
 
-def replay_exactly(front: Frontend, seen: LoggedCall, check: StateCheck | None) -> Frontend | None:
+def replay_exactly(
+    frontend: Frontend, logged: LoggedCall, check: StateCheck | None
+) -> Frontend | None:
     """Replay a call; return the new frontend if requests, reply and state all match, else None."""
-    found = replay_on_reference(front, seen)
+    found = replay_on_reference(frontend, logged)
     if found is None:
         return None
     after, reply = found
-    if reply_json(seen.op, reply) != seen.reply and reply_mismatch(reply, seen):
+    # The plain comparison is fast. `reply_mismatch` also allows for withheld values and order.
+    if reply_json(logged.op, reply) != logged.reply and reply_mismatch(reply, logged):
         return None
     return None if check and check(after) else after
 
 
 def judge_call(
-    fronts: Sequence[Frontend], seen: LoggedCall, check: StateCheck | None, *, is_whole: bool = True
+    frontends: Sequence[Frontend],
+    logged: LoggedCall,
+    check: StateCheck | None,
+    *,
+    is_whole: bool = True,
 ) -> list[Frontend] | Mismatch:
     """Return a frontend's possible states after a logged call, or the mismatch if none fits.
 
-    `fronts` are its possible states before the call. `check` compares a resulting state with the
+    `frontends` are its possible states before the call. `check` compares a resulting state with the
     logged one. If that covers the whole state (`is_whole`), the first allowed behaviour that fits
     is enough.
     """
-    is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
-    if is_determined and not seen.repairs and (found := replay_exactly(fronts[0], seen, check)):
+    is_determined = len(frontends) == 1 and ((check and is_whole) or CALLS[logged.op].is_query)
+    if (
+        is_determined
+        and not logged.repairs
+        and (found := replay_exactly(frontends[0], logged, check))
+    ):
         return [found]
     fitting: list[Frontend] = []
-    wrong: list[tuple[int, Mismatch]] = []
-    for way in (each for front in fronts for each in allowed_behaviours(front, seen)):
-        if differs := effects_mismatch(way, seen):
-            wrong.append((0, differs))
-        elif differs := reply_mismatch(way.reply, seen):
-            wrong.append((1, differs))
-        elif check and (differs := check(way.front)):
-            wrong.append((2, differs))
-        elif way.front not in fitting:
-            fitting.append(way.front)
-            if is_determined and seen.repairs:
+    # Each mismatch is kept with the number of comparisons that passed before it.
+    failures: list[tuple[int, Mismatch]] = []
+    for behaviour in (
+        each for frontend in frontends for each in allowed_behaviours(frontend, logged)
+    ):
+        if mismatch := effects_mismatch(behaviour, logged):
+            failures.append((0, mismatch))
+        elif mismatch := reply_mismatch(behaviour.reply, logged):
+            failures.append((1, mismatch))
+        elif check and (mismatch := check(behaviour.front)):
+            failures.append((2, mismatch))
+        elif behaviour.front not in fitting:
+            fitting.append(behaviour.front)
+            if is_determined and logged.repairs:
                 break
-    return fitting or max(wrong, key=lambda pair: pair[0])[1]
+    if fitting:
+        return fitting
+    _, closest = max(failures, key=lambda pair: pair[0])
+    return closest
 
 
 def allowed_variations(op: str) -> str:
@@ -226,40 +249,59 @@ def allowed_variations(op: str) -> str:
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 
-def allowed_behaviours(front: Frontend, seen: LoggedCall) -> Iterator[ways.Behaviour]:
+def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[ways.Behaviour]:
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
-    authority = seen.authorities[0] if seen.authorities else front.view
-    world = Backend(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
-    asked = ways.CallInput(OPERATIONS[seen.op], seen.args, tuple(injected_answers(seen)), EPOCH)
-    repairs = seen.repairs
-    if seen.op not in READS.calls:
-        state = PossibleState(front)
+    authority = logged.authorities[0] if logged.authorities else frontend.view
+    world = Backend(
+        logged.mode, authority, policies=logged.policies, repairs=logged.repairs.of_plane
+    )
+    asked = ways.CallInput(
+        OPERATIONS[logged.op], logged.args, tuple(injected_answers(logged)), EPOCH
+    )
+    repairs = logged.repairs
+    if logged.op not in READS.calls:
+        state = PossibleState(frontend)
         yield from ways.allowed_behaviours(
             asked, state, world, lambda one, *rest: ways.run_on_reference(*one, *rest), repairs
         )
-        yield from ways.behaviours_in_other_orders(asked, front, world, repairs)
-        if seen.op == ways.UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
-            yield ways.run_on_reference(*asked._replace(operation=ways.UNLEARNED), front, world)
+        yield from ways.behaviours_in_other_orders(asked, frontend, world, repairs)
+        if logged.op == ways.UNLEARNED.name and logged.args["range"] in logged.planned & {
+            *frontend.offsets
+        }:
+            yield ways.run_on_reference(*asked._replace(operation=ways.UNLEARNED), frontend, world)
         return
-    reads = [(one, got) for one, got in seen.effects if isinstance(one, ReadEffect)]
+    # A read call is free in how it asks the stores, so only their answers are replayed. It may or
+    # may not stop at the end that the frontend knows, and it may pass on a store's refusal.
+    reads = [(one, answer) for one, answer in logged.effects if isinstance(one, ReadEffect)]
     made = [one for one, _ in reads]
-    for knows in (None, front):
+    for bounding_frontend in (None, frontend):
         yield from ways.allowed_behaviours(
-            asked, PossibleState(front), world, partial(replay_read, reads, knows), repairs, made
+            asked,
+            PossibleState(frontend),
+            world,
+            partial(replay_read, reads, bounding_frontend),
+            repairs,
+            made,
         )
-    yield from (ways.Behaviour((), got, front) for _, got in reads if isinstance(got, Refusal))
+    yield from (
+        ways.Behaviour((), answer, frontend) for _, answer in reads if isinstance(answer, Refusal)
+    )
 
 
-def injected_answers(seen: LoggedCall) -> Iterator[environment.Injected]:
+def injected_answers(logged: LoggedCall) -> Iterator[environment.Injected]:
     """Yield the logged answers for a replay to use, and a failure for any further request."""
     for kind in ("command", "replicate"):
-        answers = (got for effect, got in seen.effects if environment.KINDS[type(effect)] == kind)
-        for at, got in enumerate(answers):
-            if isinstance(got, environment.CommandAnswer):
-                authority = seen.authorities[at + 1] if seen.authorities else None
-                yield environment.Injected(kind, at, got.reply, view=got.view, authority=authority)
+        answers = (
+            answer for effect, answer in logged.effects if environment.KINDS[type(effect)] == kind
+        )
+        for index, answer in enumerate(answers):
+            if isinstance(answer, environment.CommandAnswer):
+                authority = logged.authorities[index + 1] if logged.authorities else None
+                yield environment.Injected(
+                    kind, index, answer.reply, view=answer.view, authority=authority
+                )
             else:
-                yield environment.Injected(kind, at, got)
+                yield environment.Injected(kind, index, answer)
         yield environment.Injected(kind, None, UNANSWERED)
 
 
@@ -267,11 +309,15 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 
 
 def replay_read(
-    reads: Reads, knows: Frontend | None, asked: ways.CallInput, front: Frontend, world: Backend
+    reads: Reads,
+    bounding_frontend: Frontend | None,
+    asked: ways.CallInput,
+    frontend: Frontend,
+    world: Backend,
 ) -> ways.Behaviour:
     """Run a read call on stores that hold only what the logged `reads` returned."""
-    stores = LoggedStores(world, reads, knows)
-    return stores.behaviour(asked.operation, *asked.operation.run(front, asked.args, stores))
+    stores = LoggedStores(world, reads, bounding_frontend)
+    return stores.behaviour(asked.operation, *asked.operation.run(frontend, asked.args, stores))
 
 
 class LoggedStores(ways.PredictionEffects):
@@ -280,10 +326,10 @@ class LoggedStores(ways.PredictionEffects):
     A read that they cannot answer is added to `exchanges`.
     """
 
-    def __init__(self, world: Backend, reads: Reads, knows: Frontend | None) -> None:
+    def __init__(self, world: Backend, reads: Reads, bounding_frontend: Frontend | None) -> None:
         super().__init__(world)
         self._reads = reads
-        self._knows = knows
+        self._bounding_frontend = bounding_frontend
         """If set, reads of an active segment stop at this frontend's offset counter."""
 
     def read(
@@ -294,19 +340,22 @@ class LoggedStores(ways.PredictionEffects):
         Records take precedence over an `eof` or a failure.
         """
         found: ReadReply | None = None
-        for effect, got in self._reads:
+        for effect, answer in self._reads:
             if effect.segment != segment_id or effect.offset > offset:
                 continue
-            records = got.records if isinstance(got, Records) else ()
+            records = answer.records if isinstance(answer, Records) else ()
             above = tuple(each for each in records if (each.offset or 0) >= offset)
             if above:
                 some = Records(above[:max_records])
                 return (
-                    some if self._knows is None else cut_at_known_end(self._knows, segment_id, some)
+                    some
+                    if self._bounding_frontend is None
+                    else cut_at_known_end(self._bounding_frontend, segment_id, some)
                 )
             if effect.offset == offset:
-                found = got if found is None or effect.primary == broker else found
+                found = answer if found is None or effect.primary == broker else found
             elif records and len(records) < effect.max:
+                # The store returned fewer records than were asked for, so its copy ends there.
                 found = found or Eof()
         if found is None:
             missed = ReadEffect(broker, segment_id, offset, max_records)
@@ -314,32 +363,45 @@ class LoggedStores(ways.PredictionEffects):
         return found or UNANSWERED
 
 
-def effects_mismatch(way: ways.Behaviour, seen: LoggedCall) -> Mismatch | None:
+def effects_mismatch(behaviour: ways.Behaviour, logged: LoggedCall) -> Mismatch | None:
     """Compare a call's logged requests with the allowed ones; return the first mismatch or None."""
-    due: list[Effect | None] = [each.effect for each in way.exchanges]
-    made: list[Effect | None] = [effect for effect, _ in seen.effects]
-    if seen.op in READS.calls:
-        is_free = partial(ways.is_read_allowed, way.front, seen.op, seen.args["range"])
-        made = [each for each in made if not (isinstance(each, ReadEffect) and is_free(each))]
-    for one, other in zip([*due, None], [*made, None], strict=False):
-        if one != other:
+    expected: list[Effect | None] = [each.effect for each in behaviour.exchanges]
+    actual: list[Effect | None] = [effect for effect, _ in logged.effects]
+    if logged.op in READS.calls:
+        is_free = partial(ways.is_read_allowed, behaviour.front, logged.op, logged.args["range"])
+        actual = [each for each in actual if not (isinstance(each, ReadEffect) and is_free(each))]
+    # The final None makes a missing or an extra request show as a difference.
+    for expected_effect, actual_effect in zip([*expected, None], [*actual, None], strict=False):
+        if expected_effect != actual_effect:
             allowed, observed = (
-                UNSAID if each is None else REQUESTS[type(each)](each) for each in (one, other)
+                UNSAID if each is None else REQUESTS[type(each)](each)
+                for each in (expected_effect, actual_effect)
             )
-            if one is not None and other is not None and type(one) is not type(other):
-                allowed = {environment.KINDS[type(one)]: allowed}
-            if isinstance(other, CommandEffect) and is_extra_command(other.command, due, seen.op):
-                return extra_command_mismatch(other.command, allowed, observed, seen.op)
-            clause = mismatches.clause_of_effect(seen.op, one, "")
+            if (
+                expected_effect is not None
+                and actual_effect is not None
+                and type(expected_effect) is not type(actual_effect)
+            ):
+                allowed = {environment.KINDS[type(expected_effect)]: allowed}
+            if isinstance(actual_effect, CommandEffect) and is_extra_command(
+                actual_effect.command, expected, logged.op
+            ):
+                return extra_command_mismatch(actual_effect.command, allowed, observed, logged.op)
+            clause = mismatches.clause_of_effect(logged.op, expected_effect, "")
             return Mismatch(
-                f"effect ({environment.KINDS[type(other or one)]})", allowed, observed, clause
+                f"effect ({environment.KINDS[type(actual_effect or expected_effect)]})",
+                allowed,
+                observed,
+                clause,
             )
     return None
 
 
-def is_extra_command(command: Command, due: Sequence[Effect | None], op: str) -> bool:
-    """Return whether a call, other than a seal or heal, sends a kind of command not in `due`."""
-    is_due = any(isinstance(one, CommandEffect) and one.command.tag == command.tag for one in due)
+def is_extra_command(command: Command, expected: Sequence[Effect | None], op: str) -> bool:
+    """Return whether a call, other than a seal or heal, sends an unexpected kind of command."""
+    is_due = any(
+        isinstance(one, CommandEffect) and one.command.tag == command.tag for one in expected
+    )
     return not is_due and KIND_OF[op] not in {"seal", "heal"}
 
 
@@ -351,28 +413,34 @@ def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: 
     return Mismatch("effect (command)", allowed, observed, clause)
 
 
-def reply_mismatch(reply: object, seen: LoggedCall) -> Mismatch | None:
+def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
     """Return how the logged reply differs from `reply`; None if it matches or was not logged."""
-    found = first_mismatch("reply", reply_json(seen.op, reply), seen.reply)
-    if found is None or seen.reply == UNSAID:
+    mismatch = first_mismatch("reply", reply_json(logged.op, reply), logged.reply)
+    if mismatch is None or logged.reply == UNSAID:
         return None
-    path = found.path
-    if seen.op in {"produce", "produce_plan"} and in_range_order(seen.reply) != seen.reply:
-        return reply_mismatch(reply, replace(seen, reply=in_range_order(seen.reply)))
+    path = mismatch.path
+    # A produce may list its ranges in any order.
+    if logged.op in {"produce", "produce_plan"} and in_range_order(logged.reply) != logged.reply:
+        return reply_mismatch(reply, replace(logged, reply=in_range_order(logged.reply)))
+    # The rest names the field that differs, and finds the most specific rule to cite.
     parts = mismatches.REPLY_PARTS.get(
-        "read_consume" if seen.op == "stream_history" else seen.op, ()
+        "read_consume" if logged.op == "stream_history" else logged.op, ()
     )
     for index, name in enumerate(parts):
         path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
-    clause = mismatches.clause_of_refusal(seen.op, [reply])
-    match seen.reply:
+    clause = mismatches.clause_of_refusal(logged.op, [reply])
+    match logged.reply:
         case {"error": str(error)} if not clause:
-            clause = mismatches.clause_naming_error(seen.op, error)
-    clause = clause or mismatches.clause_of_reply(seen.op, path)
-    is_page = path == ("reply.ok" if seen.op == "read" else "reply.records")
-    if is_page and isinstance(found.observed, list) and len(found.observed) > seen.args["max"]:
+            clause = mismatches.clause_naming_error(logged.op, error)
+    clause = clause or mismatches.clause_of_reply(logged.op, path)
+    is_page = path == ("reply.ok" if logged.op == "read" else "reply.records")
+    if (
+        is_page
+        and isinstance(mismatch.observed, list)
+        and len(mismatch.observed) > logged.args["max"]
+    ):
         clause = "RDG-9"
-    return found._replace(path=path, clause=clause)
+    return mismatch._replace(path=path, clause=clause)
 
 
 def in_range_order(reply: Term) -> Term:
@@ -395,12 +463,12 @@ def in_range_order(reply: Term) -> Term:
             return reply
 
 
-def variants_with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
+def variants_with_guesses(frontend: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
     """[RFR-35] Return copies of a frontend that differ in which offset counters are guesses.
 
     A counter is a guess if no answer has confirmed the range's end, and the log does not show which
     are. The copies mark none, one or all of `ranges` as guessed.
     """
-    open_ones = [each for each in sorted(ranges) if each in front.offsets]
-    choices = dict.fromkeys(map(frozenset, ([], *([each] for each in open_ones), open_ones)))
-    return [replace(front, guessed=each) for each in choices]
+    candidates = [each for each in sorted(ranges) if each in frontend.offsets]
+    choices = dict.fromkeys(map(frozenset, ([], *([each] for each in candidates), candidates)))
+    return [replace(frontend, guessed=each) for each in choices]

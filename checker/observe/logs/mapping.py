@@ -1,4 +1,12 @@
-"""Reads mapping files (malachi-mapping/1), which convert an existing log's lines to events."""
+"""Reads mapping files (malachi-mapping/1), which convert an existing log's lines to events.
+
+A mapping is a list of rules, and the first that matches a line makes its event. A rule selects
+lines by their JSON fields (`when`) or by a regular expression (`match`). Its other keys are a
+template of the event. For example, `node = "$host"` copies the line's field `host`, and `count =
+"$n:int"` converts the field or the named group `n` to an integer.
+
+Below, `raw` is a line as it was read, and `value` is the JSON object in it, if it has one.
+"""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -71,6 +79,7 @@ def compile_template(term: object) -> Template:
         raise MalformedError(f"{term} is not a valid value for an event")
     if not isinstance(term, str) or not term.startswith("$"):
         return lambda _: term
+    # `$$` escapes a dollar sign, and `$null` stands for null, which TOML lacks.
     if term.startswith("$$") or term == "$null":
         return lambda _: None if term == "$null" else term[1:]
     return compile_reference(term)
@@ -127,11 +136,16 @@ class Rule:
             matched = self.pattern.search(raw)
             if matched is None:
                 return None
-            groups = {name: one for name, one in matched.groupdict().items() if one is not None}
+            groups = {
+                name: value for name, value in matched.groupdict().items() if value is not None
+            }
             line = line | groups
-        made: Line = self.template(line)
-        whole = fields(made.pop("from", {}), "from")
-        return made | {key: one for key, one in whole.items() if one is not None or key not in made}
+        event: Line = self.template(line)
+        # `from` names an object whose fields are copied. They override the rule's, unless null.
+        embedded = fields(event.pop("from", {}), "from")
+        return event | {
+            key: value for key, value in embedded.items() if value is not None or key not in event
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,10 +158,10 @@ class LogMapping:
     skip: re.Pattern[str] | None = None
     """A regular expression for the log text that is not an event, and is to be ignored."""
 
-    def ignores(self, said: str) -> bool:
+    def ignores(self, line_text: str) -> bool:
         """Return whether a text is blank or fully matches the `skip` pattern."""
-        said = said.strip()
-        return not said or bool(self.skip and self.skip.fullmatch(said))
+        line_text = line_text.strip()
+        return not line_text or bool(self.skip and self.skip.fullmatch(line_text))
 
     def ignores_line(self, value: Line | None, raw: bytes) -> bool:
         """Return whether the mapping's `skip` pattern covers a line. It never covers a footer."""
@@ -159,77 +173,87 @@ class LogMapping:
         """Return whether a line has text that no rule matches, which may be a damaged event."""
         if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
             return False
-        said = raw.decode(errors="replace").rstrip("\r\n")
-        start, end = (0, 0) if value is None else (said.find("{"), said.rfind("}") + 1)
-        if (start, end) != (0, len(said)) and not is_footer(value):
-            rule = next((each for each in self.rules if each.event_from(value or {}, said)), None)
-            if rule is None and self.ignores(said):
+        line_text = raw.decode(errors="replace").rstrip("\r\n")
+        # Find the span that is understood: the JSON object, or what a rule's pattern matches.
+        start, end = (0, 0) if value is None else (line_text.find("{"), line_text.rfind("}") + 1)
+        if (start, end) != (0, len(line_text)) and not is_footer(value):
+            rule = next(
+                (each for each in self.rules if each.event_from(value or {}, line_text)), None
+            )
+            if rule is None and self.ignores(line_text):
                 return False
-            if rule and rule.text_pattern and (found := rule.text_pattern.search(said)):
+            if rule and rule.text_pattern and (found := rule.text_pattern.search(line_text)):
                 start, end = found.span()
-        return not (self.ignores(said[:start]) and self.ignores(said[end:]))
+        return not (self.ignores(line_text[:start]) and self.ignores(line_text[end:]))
 
     def convert_line(self, value: Line | None, raw: bytes) -> list[Item]:
         """Convert a line to events or errors; `{}` means no event. May raise MalformedError."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:
-            is_repaired = UNDECODED.encode() not in raw
-            return list(self._otlp_events(value or {}, is_repaired=is_repaired))
-        said = raw.decode(errors="replace").rstrip("\r\n")
-        if value is None and self._has_two_events(said):
+            # If the line itself has no replacement character, any later one marks an invalid byte.
+            may_be_altered = UNDECODED.encode() not in raw
+            return list(self._otlp_events(value or {}, may_be_altered=may_be_altered))
+        line_text = raw.decode(errors="replace").rstrip("\r\n")
+        if value is None and self._has_two_events(line_text):
             raise MalformedError("this line has two events; both count as lost")
-        if value is None and self._has_trailing_text(said):
+        if value is None and self._has_trailing_text(line_text):
             raise MalformedError(
                 "other text touches the last field of this event, which may be cut short; if that"
                 " text belongs there, let `match` read it"
             )
-        line = self._apply_first_rule(value or {}, said)
-        if UNDECODED in said and UNDECODED.encode() not in raw and UNDECODED in str(line):
+        line = self._apply_first_rule(value or {}, line_text)
+        if UNDECODED in line_text and UNDECODED.encode() not in raw and UNDECODED in str(line):
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
         return [line]
 
-    def _otlp_events(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
+    def _otlp_events(self, request: Line, *, may_be_altered: bool) -> Iterator[Item]:
         """Yield the event, or the error, for each record of an OpenTelemetry export request."""
         try:
             for record in otlp.log_records_in(request):
                 try:
-                    yield self._otlp_event(record, is_repaired=is_repaired)
+                    yield self._otlp_event(record, may_be_altered=may_be_altered)
                 except (MalformedError, RecursionError) as error:
                     yield error
         except MalformedError as error:
             yield error
 
-    def _otlp_event(self, record: Line, *, is_repaired: bool) -> Item:
+    def _otlp_event(self, record: Line, *, may_be_altered: bool) -> Item:
         """Return an OpenTelemetry record's event, its truncated body, or else an empty object."""
-        given, said = otlp.with_plain_values(record)
-        line = self._apply_first_rule(given, said)
+        given, line_text = otlp.with_plain_values(record)
+        line = self._apply_first_rule(given, line_text)
         name = line.get("event")
+        # Other software also logs records with a field `event`.
         if isinstance(name, str) and name not in KIND_OF and otlp.OWN.isdisjoint(line):
             return {}
-        if name and is_repaired and UNDECODED in said + str(given["attributes"]):
+        if name and may_be_altered and UNDECODED in line_text + str(given["attributes"]):
             raise MalformedError("a field of this event is not UTF-8")
         is_cut = (
-            not line and isinstance(given["body"], otlp.TruncatedBody) and not self.ignores(said)
+            not line
+            and isinstance(given["body"], otlp.TruncatedBody)
+            and not self.ignores(line_text)
         )
         return given["body"] if is_cut else line
 
-    def _has_trailing_text(self, said: str) -> bool:
+    def _has_trailing_text(self, line_text: str) -> bool:
         """Return whether other text follows an event's last field without a separator.
 
         The field's value may then be cut off, or joined with another line.
         """
         patterns = (each for rule in self.rules if (each := rule.text_pattern))
-        found = next(filter(None, (each.search(said) for each in patterns)), None)
-        if found is None or SEPARATOR.match(said, found.end()):
+        found = next(filter(None, (each.search(line_text) for each in patterns)), None)
+        if found is None or SEPARATOR.match(line_text, found.end()):
             return False
+        # There is a risk only if the match ends with a captured field.
         return found.end() in map(found.end, found.groupdict())
 
-    def _has_two_events(self, said: str) -> bool:
+    def _has_two_events(self, line_text: str) -> bool:
         """Return whether one line of text holds two events, each of which matches a rule."""
         patterns = [each for rule in self.rules if (each := rule.text_pattern)]
-        found = next(filter(None, (each.search(said) for each in patterns)), None)
-        rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
+        found = next(filter(None, (each.search(line_text) for each in patterns)), None)
+        rests = filter(
+            None, (line_text[: found.start()], line_text[found.end() :]) if found else ()
+        )
         return any(each.search(rest) for rest in rests for each in patterns)
 
     def _apply_first_rule(self, line: Line, raw: str) -> Line:

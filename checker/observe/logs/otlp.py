@@ -31,9 +31,10 @@ class TruncatedBody(str):
 
 def replace_surrogates(raw: bytes) -> bytes:
     """Replace each lone surrogate escape or invalid UTF-8 byte with the replacement character."""
-    said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
-    said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
-    return said.replace("\0", "\\\\").encode()
+    # Hide escaped backslashes, so that they are not taken for the start of an escape.
+    text = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
+    text = SURROGATE.sub(lambda found: found[1] or UNDECODED, text)
+    return text.replace("\0", "\\\\").encode()
 
 
 def log_records_in(request: Line) -> Iterator[Line]:
@@ -55,9 +56,9 @@ def with_plain_values(record: Line) -> tuple[Line, str]:
     Raises MalformedError.
     """
     body = unwrap_value(record.get("body"))
-    held = parse_body(body) if isinstance(body, str) else body
-    line = record | {"attributes": pairs_to_dict(record, "attributes"), "body": held}
-    return line, str(held if str(body).startswith('{"') else body)
+    parsed = parse_body(body) if isinstance(body, str) else body
+    line = record | {"attributes": pairs_to_dict(record, "attributes"), "body": parsed}
+    return line, str(parsed if str(body).startswith('{"') else body)
 
 
 def parse_body(body: str) -> object:
@@ -65,13 +66,16 @@ def parse_body(body: str) -> object:
 
     Raises MalformedError for a damaged event.
     """
-    begun = FIRST_KEY.match(body)
-    if not begun and not contains_event(body):
+    first_key = FIRST_KEY.match(body)
+    if not first_key and not contains_event(body):
         return body
     try:
         return parse_json(body[body.find("{") : body.rfind("}") + 1].encode())
     except orjson.JSONDecodeError as error:
-        is_foreign = begun and begun[2] and begun[1] not in OWN | {"event", "node", "footer"}
+        # The first key is complete (group 2 is its closing quote), and is not one of ours.
+        is_foreign = (
+            first_key and first_key[2] and first_key[1] not in OWN | {"event", "node", "footer"}
+        )
         if is_foreign and not contains_event(body):
             return TruncatedBody(body)
         raise MalformedError(f"a body is not JSON: {error.msg}") from None

@@ -2,6 +2,9 @@
 
 A snapshot may come after commands that the log lacks, so it cannot be compared with the replay. But
 no command lowers an edge, a position or a count that a repair keeps.
+
+For example, a group's committed offset is 9 after entry 20, and a snapshot at entry 30 shows 4.
+With the repair `commit-upward`, no entries in between can explain that.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -117,8 +120,9 @@ def first_forgotten(
 ) -> Forgotten | None:
     """Return the first thing that `later` lacks although one of these repairs keeps it, or None."""
     for name, check in CHECKS.items():
-        for range_id, text in check(earlier, later) if name in repairs else ():
-            return Forgotten(name, range_id, text)
+        if name in repairs:
+            for range_id, text in check(earlier, later):
+                return Forgotten(name, range_id, text)
     return None
 
 

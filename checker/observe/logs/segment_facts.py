@@ -1,4 +1,11 @@
-"""Collects what all nodes log about one segment, and finds the lost records that this shows."""
+"""Collects what all nodes log about one segment, and finds the lost records that this shows.
+
+For example, a frontend acknowledges offset 7 in a segment, and the control plane seals that segment
+at 5. No reader can get offset 7 any more, so the loss is *permanent*. If instead the segment's
+registration was refused, the loss is *provisional*, because a later registration may succeed.
+
+`margin` is the most by which two nodes' clocks differ. A *page* is the reply to a consumer's read.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -8,6 +15,21 @@ from typing import NamedTuple
 
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogHeader
 from malachi_model.spec.vocabulary import RangeId, VnodeId
+
+
+class LoggedOffset(NamedTuple):
+    """An offset, with the event that shows it."""
+
+    offset: int
+    place: EventPlace
+
+
+class ConfirmedAppend(NamedTuple):
+    """A batch that a store appended and a frontend acknowledged, with its last offset."""
+
+    appended: EventPlace
+    last: int
+    acknowledged: EventPlace
 
 
 class Loss(NamedTuple):
@@ -82,6 +104,7 @@ class SegmentFacts:
     """Everything that the event log shows about the segment with one id."""
 
     latest: float = -inf
+    """The time of the latest event that names the segment."""
     opened: float = inf
     """When the segment was first registered successfully in the control plane."""
     starts: set[int] = field(default_factory=set)
@@ -98,7 +121,7 @@ class SegmentFacts:
 
     The key is the pair (end offset, store).
     """
-    stored: tuple[int, EventPlace] | None = None
+    stored: LoggedOffset | None = None
     """The highest end offset that an append reached, with its event."""
     is_rising: bool = True
     """Whether all appends to the segment went to one store, with ever higher end offsets."""
@@ -106,21 +129,21 @@ class SegmentFacts:
     """The last known end offset of each store's copy."""
     dropped: dict[str, EventPlace] = field(default_factory=dict)
     """The stores whose last action was to drop their copy of the segment, with that event."""
-    lowest: tuple[int, EventPlace] | None = None
+    lowest: LoggedOffset | None = None
     """The lowest acknowledged offset in the segment, with its event."""
-    acknowledged: tuple[int, EventPlace] | None = None
+    acknowledged: LoggedOffset | None = None
     """The highest acknowledged end offset, with its event."""
-    begun: tuple[int, EventPlace] | None = None
+    begun: LoggedOffset | None = None
     """The lowest start offset of any acknowledged append, with its event."""
     overwritten: Loss | None = None
     """The lost record at the first offset that was acknowledged for two different batches."""
-    newest: tuple[EventPlace, int, EventPlace] | None = None
-    """The latest acknowledged append: its event, its last offset, and the acknowledging event."""
+    newest: ConfirmedAppend | None = None
+    """The latest append that was acknowledged."""
     rewound: Loss | None = None
     """The first loss caused by a store that wrote a batch over acknowledged offsets."""
-    read: tuple[tuple[int, EventPlace], tuple[int, EventPlace]] | None = None
+    read: tuple[LoggedOffset, LoggedOffset] | None = None
     """The lowest and the highest offset that a consumer's page has read."""
-    unanswered: tuple[int, EventPlace] | None = None
+    unanswered: LoggedOffset | None = None
     """The first offset at which the primary answered `eof` though it should hold a record."""
     omitted: dict[bool, Omitted] = field(default_factory=dict)
     """The first page that omits a record, by whether it certainly had to deliver it if stored."""
@@ -130,17 +153,18 @@ class SegmentFacts:
     """The batches that each store accepted, and that were then acknowledged."""
     rewritten: EventPlace | None = None
     """The first read from a store that had accepted a batch after the segment was sealed."""
-    doubled: tuple[int, EventPlace] | None = None
+    doubled: LoggedOffset | None = None
     """An acknowledged offset at which two batches were stored, with the second append.
 
     The log does not show which of the two was acknowledged.
     """
     vnode: VnodeId | None = None
     """The vnode (shard of the control plane) whose log holds the segment's commands."""
-    registered: tuple[int, EventPlace] | None = None
+    registered: LoggedOffset | None = None
     """The segment's start offset in the control plane, with the registering event."""
     refused: EventPlace | None = None
-    sealed: tuple[int, EventPlace] | None = None
+    """The first command whose registration of the segment was refused."""
+    sealed: LoggedOffset | None = None
     """The end offset at which the segment is sealed, with the sealing event."""
     deleted: EventPlace | None = None
     is_reused: bool = False
@@ -157,39 +181,52 @@ def permanent_losses(facts: SegmentFacts, margin: float) -> Iterator[Loss]:
     if not facts.acknowledged or not facts.lowest or not facts.registered:
         return
     (end, place), (start, registration) = facts.acknowledged, facts.registered
-    if facts.sealed and facts.sealed[0] < end:
-        yield Loss(end - 1, place, f"which is sealed at {facts.sealed[0]}", facts.sealed[1])
-    if facts.lowest[0] < start:
+    if facts.sealed and facts.sealed.offset < end:
+        yield Loss(end - 1, place, f"which is sealed at {facts.sealed.offset}", facts.sealed.place)
+    if facts.lowest.offset < start:
         yield Loss(*facts.lowest, f"which starts at {start}", registration)
-    if facts.sealed and facts.newest and facts.sealed[1].time + margin < facts.newest[0].time:
-        yield Loss(*facts.newest[1:], "which was sealed before that batch came", facts.sealed[1])
+    newest = facts.newest
+    if facts.sealed and newest and facts.sealed.place.time + margin < newest.appended.time:
+        why = "which was sealed before that batch came"
+        yield Loss(newest.last, newest.acknowledged, why, facts.sealed.place)
     if facts.overwritten:
         yield facts.overwritten
-    # Behind the seal, a replica may have been replaced or have expired.
-    back, closed = facts.rewound, facts.sealed[1] if facts.sealed else facts.deleted
-    is_open = back and (not closed or back.cause.time + margin < closed.time)
-    if back and is_open and back.cause.node in facts.listed:
-        yield back
+    # A store that goes back counts only before the seal. Later, its copy may have been replaced or
+    # have expired.
+    rewound = facts.rewound
+    closed = facts.sealed.place if facts.sealed else facts.deleted
+    was_active = rewound and (not closed or rewound.cause.time + margin < closed.time)
+    if rewound and was_active and rewound.cause.node in facts.listed:
+        yield rewound
 
 
 def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPlace, str]]:
     """Yield each event that suggests, but does not prove, a lost record, with a description."""
     expiry = facts.deleted.time - margin if facts.deleted else inf
-    if facts.unanswered and facts.unanswered[1].time < expiry:
-        yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
+    if facts.unanswered and facts.unanswered.place.time < expiry:
+        yield (
+            facts.unanswered.place,
+            f"its primary answers eof for offset {facts.unanswered.offset}",
+        )
     if facts.doubled:
-        yield facts.doubled[1], f"two batches are stored at acknowledged offset {facts.doubled[0]}"
+        yield (
+            facts.doubled.place,
+            f"two batches are stored at acknowledged offset {facts.doubled.offset}",
+        )
     yield from conflicting_appends(facts)
     if facts.rewritten:
         yield facts.rewritten, "a page is read from a store that took batches behind the seal"
-    start = facts.registered[0] if facts.registered else -inf
-    if facts.begun and facts.begun[0] < start:
-        yield facts.begun[1], f"a batch is stored from {facts.begun[0]}, below the start {start}"
+    start = facts.registered.offset if facts.registered else -inf
+    if facts.begun and facts.begun.offset < start:
+        yield (
+            facts.begun.place,
+            f"a batch is stored from {facts.begun.offset}, below the start {start}",
+        )
     for offset, place in facts.read or ():
         if offset < start:
             yield place, f"offset {offset} is read, below the start {start}"
-        elif facts.sealed and facts.sealed[0] <= offset:
-            yield place, f"offset {offset} is read, and the seal is at {facts.sealed[0]}"
+        elif facts.sealed and facts.sealed.offset <= offset:
+            yield place, f"offset {offset} is read, and the seal is at {facts.sealed.offset}"
         elif facts.refused and not facts.registered:
             yield place, f"offset {offset} is read, and the registration was refused"
 
@@ -209,8 +246,8 @@ def provisional_losses(facts: SegmentFacts) -> Iterator[Loss]:
     end, place = facts.acknowledged
     if facts.refused and not facts.registered:
         yield Loss(end - 1, place, "whose registration was refused", facts.refused)
-    # A copy that reached above the edge may only have been cut.
-    edge = facts.sealed[0] if facts.sealed else inf
+    # A store also logs `drop` when it truncates a copy that reached above the sealed end.
+    edge = facts.sealed.offset if facts.sealed else inf
     removed = {node: at for node, at in facts.dropped.items() if facts.ends.get(node, inf) <= edge}
     if facts.listed and removed.keys() >= set(facts.listed):
         last = max(removed[each] for each in facts.listed)

@@ -3,6 +3,13 @@
 A frontend or the control plane *claims* that a store gave some answer. The claim waits until an
 earlier event of a store supports it. It is refuted only once every replica is logged from before
 the segment was registered until after the claim, allowing for clock skew.
+
+For example, the control plane seals a segment with 5 records, which claims that a fence answered
+so. If the complete logs of its replicas show only fences at 7, the seal is a violation. If one
+replica's log is missing, the claim is undecided.
+
+Lost records (see `segment_facts`) are reported with the same caution: only if no missing or later
+command could explain them. `margin` is the most by which two nodes' clocks differ.
 """
 
 from collections import OrderedDict, deque
@@ -19,7 +26,9 @@ from malachi_model.checker.observe.logs.delivery import DeliveryChecker, Duties
 from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent, LogHeader
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import (
+    ConfirmedAppend,
     LoggedBatch,
+    LoggedOffset,
     Loss,
     OffsetSpan,
     Omission,
@@ -58,17 +67,23 @@ LATE = 1_000
 OTHER_START = "a command that the log lacks may have named another start"
 STRANGER = "only a broker that no command names as its replica has answered that"
 Sort = Literal["stored", "refused", "fenced", "length"]
-NEEDS: Mapping[Sort, tuple[str, str, str]] = {
-    "stored": ("answers", "append", "PRD-34"),
-    "refused": ("answers", "append", "PRD-34"),
-    "fenced": ("answers", "fence", "ROL-46"),
-    "length": ("lengths", "fence", "ROL-3"),
-}
-"""How to check each sort of store answer that another node reports.
 
-Each entry holds the invariant, the kind of store event that must confirm the answer, and the
-clause.
-"""
+
+class ClaimCheck(NamedTuple):
+    """How to check one sort of store answer that another node reports."""
+
+    invariant: str
+    event_kind: str
+    """The kind of store event that must confirm the answer."""
+    rule: str
+
+
+NEEDS: Mapping[Sort, ClaimCheck] = {
+    "stored": ClaimCheck("answers", "append", "PRD-34"),
+    "refused": ClaimCheck("answers", "append", "PRD-34"),
+    "fenced": ClaimCheck("answers", "fence", "ROL-46"),
+    "length": ClaimCheck("lengths", "fence", "ROL-3"),
+}
 
 
 class ReportedAnswer(NamedTuple):
@@ -124,9 +139,12 @@ class Segments:
 
     def note_snapshot(self, event: LogEvent, listed: Mapping[SegmentId, Segment]) -> None:
         """Treat each active segment of a control plane snapshot as registered, if it is not yet."""
-        for one, segment in listed.items():
-            if segment.length is None and not (facts := self.facts_of(one, event.until)).registered:
-                facts.registered = segment.start_offset, event.place
+        for segment_id, segment in listed.items():
+            if (
+                segment.length is None
+                and not (facts := self.facts_of(segment_id, event.until)).registered
+            ):
+                facts.registered = LoggedOffset(segment.start_offset, event.place)
                 facts.listed = segment.replica_set
                 facts.replicas.update(segment.replica_set)
                 facts.starts.add(segment.start_offset)
@@ -137,10 +155,10 @@ class Segments:
         if facts is None:
             facts = self._facts[segment_id] = SegmentFacts()
             if len(self._facts) > SEGMENTS:
-                oldest = self._facts.popitem(last=False)
-                self._forgotten = max(self._forgotten, oldest[1].latest)
-                self._judge_losses(*oldest)
-                self.delivery.forget_segment(oldest[0])
+                oldest_id, oldest = self._facts.popitem(last=False)
+                self._forgotten = max(self._forgotten, oldest.latest)
+                self._judge_losses(oldest_id, oldest)
+                self.delivery.forget_segment(oldest_id)
         self._facts.move_to_end(segment_id)
         facts.latest = max(facts.latest, time)
         return facts
@@ -164,34 +182,35 @@ class Segments:
         self.note_command(event, command, reply)
         self._last_entry = self._entries[vnode] = event
         match command, reply:
-            case commands.RegisterSegment(segment_id=one, start_offset=start), Ok():
-                facts = self.facts_of(one, event.until)
+            case commands.RegisterSegment(segment_id=segment_id, start_offset=start), Ok():
+                facts = self.facts_of(segment_id, event.until)
                 facts.is_reused |= bool(facts.registered or facts.deleted)
-                facts.registered, facts.sealed, facts.vnode = (start, event.place), None, vnode
-            case commands.RegisterSegment(segment_id=one), SegmentExists():
-                facts = self.facts_of(one, event.until)
+                facts.registered = LoggedOffset(start, event.place)
+                facts.sealed, facts.vnode = None, vnode
+            case commands.RegisterSegment(segment_id=segment_id), SegmentExists():
+                facts = self.facts_of(segment_id, event.until)
                 facts.is_reused |= facts.registered is None
-            case commands.RegisterSegment(segment_id=one), Refusal():
-                facts = self.facts_of(one, event.until)
+            case commands.RegisterSegment(segment_id=segment_id), Refusal():
+                facts = self.facts_of(segment_id, event.until)
                 facts.refused, facts.vnode = facts.refused or event.place, vnode
-            case commands.SealSegment(one, length), Ok():
-                facts = self.facts_of(one, event.until)
+            case commands.SealSegment(segment_id, length), Ok():
+                facts = self.facts_of(segment_id, event.until)
                 facts.is_reused |= facts.registered is None
                 facts.vnode = vnode
                 if facts.registered and not facts.sealed:
-                    facts.sealed = facts.registered[0] + length, event.place
-                    self._raise_edge(one.range_id, facts.sealed[0])
-                self.add_claim(event, one, "length", length)
-            case commands.DeleteSegment(one), Ok():
-                self._note_segment_deleted(event, one)
+                    facts.sealed = LoggedOffset(facts.registered.offset + length, event.place)
+                    self._raise_edge(segment_id.range_id, facts.sealed.offset)
+                self.add_claim(event, segment_id, "length", length)
+            case commands.DeleteSegment(segment_id), Ok():
+                self._note_segment_deleted(event, segment_id)
             case commands.DeleteTopic(topic), Ok():
                 self._note_topic_deleted(event, topic)
             case _, Created(ranges):
                 self._note_new_ranges(event, command, ranges)
             case _:
                 pass
-        for one in sorted(self._suspects):
-            self._report_or_defer(one, self._facts[one])
+        for segment_id in sorted(self._suspects):
+            self._report_or_defer(segment_id, self._facts[segment_id])
 
     def _raise_edge(self, range_id: RangeId, edge: float) -> None:
         """Note that a range's next segment must start at or above `edge`."""
@@ -214,21 +233,21 @@ class Segments:
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
 
-    def _note_segment_deleted(self, event: LogEvent, one: SegmentId) -> None:
+    def _note_segment_deleted(self, event: LogEvent, segment_id: SegmentId) -> None:
         """Note that the control plane deleted a segment, unless the deletion is a repeat."""
-        facts = self.facts_of(one, event.until)
-        is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
-        if is_over and not self._may_lack_commands(facts.deleted.time if facts.deleted else inf):
+        facts = self.facts_of(segment_id, event.until)
+        is_repeat = facts.deleted and facts.registered and facts.registered.place < facts.deleted
+        if is_repeat and not self._may_lack_commands(facts.deleted.time if facts.deleted else inf):
             return  # [REP-10] a range's last segment stays listed, and may be deleted again
         facts.deleted = event.place
-        if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
-            del self._edges[one.range_id]  # the control plane forgets that edge too
+        if facts.sealed and facts.sealed.offset == self._edges.get(segment_id.range_id):
+            del self._edges[segment_id.range_id]  # the control plane forgets that edge too
 
     def _note_topic_deleted(self, event: LogEvent, topic: str) -> None:
         """Mark a topic's segments as deleted, and check for records that its consumers missed."""
         self.consumers.check_and_forget(topic)
-        for one, facts in self._facts.items():
-            if one.range_id.topic == topic:
+        for segment_id, facts in self._facts.items():
+            if segment_id.range_id.topic == topic:
                 facts.deleted = facts.deleted or event.place
 
     def note_drop(self, event: LogEvent, segment_id: SegmentId) -> None:
@@ -246,12 +265,12 @@ class Segments:
         Then check again the answers that other nodes reported and that no store had confirmed.
         """
         facts, place = self.facts_of(copy.segment_id, event.until), event.place
-        is_taken = place.name == "append" and not copy.is_fenced
-        if is_taken:
+        is_appended = place.name == "append" and not copy.is_fenced
+        if is_appended:
             span = OffsetSpan(copy.end - event.fields["count"], copy.end, place)
             widen_span(facts.appended, span)
-            is_highest = facts.stored is None or facts.stored[0] < copy.end
-            facts.stored = (copy.end, place) if is_highest else facts.stored
+            is_highest = facts.stored is None or facts.stored.offset < copy.end
+            facts.stored = LoggedOffset(copy.end, place) if is_highest else facts.stored
             facts.is_rising &= is_highest and len(facts.appended) == 1
             batch = self._batch_ending_at(copy.segment_id, copy.end - 1)
             if batch.appended is None:
@@ -259,12 +278,18 @@ class Segments:
             elif (batch.appended.time, batch.appended.node) != (place.time, place.node):
                 batch.again = batch.again or place
             self._note_confirmed(facts, copy.end - 1, batch)
-        if is_taken and facts.acknowledged:
-            first, (end, told) = copy.end - event.fields["count"], facts.acknowledged
-            is_again = first < min(end, facts.ends.get(place.node, first))
-            if is_again and not facts.rewound and told.time + self._report.margin < place.time:
+        if is_appended and facts.acknowledged:
+            # A batch that starts below the copy's previous end may replace acknowledged records.
+            first = copy.end - event.fields["count"]
+            end, acknowledged = facts.acknowledged
+            overwrites = first < min(end, facts.ends.get(place.node, first))
+            if (
+                overwrites
+                and not facts.rewound
+                and acknowledged.time + self._report.margin < place.time
+            ):
                 why = f"whose store goes back to offset {first} afterwards"
-                facts.rewound = Loss(end - 1, told, why, place)
+                facts.rewound = Loss(end - 1, acknowledged, why, place)
                 self._report_or_defer(copy.segment_id, facts)
         facts.ends[place.node] = copy.end
         facts.dropped.pop(place.node, None)
@@ -278,18 +303,20 @@ class Segments:
         """Record that a frontend acknowledged a batch ending at `last`, and check it for losses."""
         facts, place = self.facts_of(segment_id, event.until), event.place
         self._report.acknowledged += 1
-        if facts.acknowledged is None or facts.acknowledged[0] <= last:
-            facts.acknowledged = last + 1, place
-        if facts.lowest is None or last - count + 1 < facts.lowest[0]:
-            facts.lowest = last - count + 1, place
+        if facts.acknowledged is None or facts.acknowledged.offset <= last:
+            facts.acknowledged = LoggedOffset(last + 1, place)
+        if facts.lowest is None or last - count + 1 < facts.lowest.offset:
+            facts.lowest = LoggedOffset(last - count + 1, place)
         batch = self._batch_ending_at(segment_id, last)
-        other = batch.acknowledged = batch.acknowledged or place
+        first_ack = batch.acknowledged = batch.acknowledged or place
         batch.latest = max(batch.latest, event.until)
         self._note_confirmed(facts, last, batch)
         # One frontend may be handed the same answer twice.
-        is_new = other.node != place.node or (place.name == "produce" and other.time != place.time)
-        if is_new and not facts.overwritten and other.time > self._forgotten:
-            earlier, later = sorted((other, place))
+        is_other_batch = first_ack.node != place.node or (
+            place.name == "produce" and first_ack.time != place.time
+        )
+        if is_other_batch and not facts.overwritten and first_ack.time > self._forgotten:
+            earlier, later = sorted((first_ack, place))
             facts.overwritten = Loss(last, earlier, "and once more for another batch", later)
         top = Top(last, place, facts)
         self.consumers.note_acknowledged(segment_id.range_id, top)
@@ -306,21 +333,26 @@ class Segments:
         if not facts or facts.deleted or facts.unanswered or read.primary not in facts.listed[:1]:
             return
         # Consumers do not get past a sealed segment that is shorter than it is listed.
-        for end, told in filter(None, (facts.acknowledged, facts.sealed)):
-            if read.offset < end and told.time + self._report.margin < event.place.time:
-                facts.unanswered = read.offset, event.place
+        for end, shown_by in filter(None, (facts.acknowledged, facts.sealed)):
+            if read.offset < end and shown_by.time + self._report.margin < event.place.time:
+                facts.unanswered = LoggedOffset(read.offset, event.place)
 
     def note_read(self, event: LogEvent, read: ReadEffect, records: tuple[Record, ...]) -> None:
         """Record that a page read these records from a store, so later pages must not omit them."""
         facts, place = self.facts_of(read.segment, event.until), event.place
-        taken = facts.appended.get(read.primary)
-        if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.place.time:
+        appended = facts.appended.get(read.primary)
+        if (
+            appended
+            and facts.sealed
+            and facts.sealed.place.time + self._report.margin < appended.place.time
+        ):
             facts.rewritten = facts.rewritten or place
-        first, last = (records[0].offset or 0, place), (records[-1].offset or 0, place)
+        first = LoggedOffset(records[0].offset or 0, place)
+        last = LoggedOffset(records[-1].offset or 0, place)
         lowest, highest = facts.read or (first, last)
         facts.read = min(lowest, first), max(highest, last)
         self.consumers.note_delivered(read.segment.range_id, records, Top(*last, facts))
-        if not facts.acknowledged or facts.acknowledged[0] <= last[0]:
+        if not facts.acknowledged or facts.acknowledged.offset <= last.offset:
             self.delivery.note_acknowledged(read.segment, Top(*last, facts))
 
     def _batch_ending_at(self, segment_id: SegmentId, last: int) -> LoggedBatch:
@@ -331,17 +363,18 @@ class Segments:
 
     def _note_confirmed(self, facts: SegmentFacts, last: int, batch: LoggedBatch) -> None:
         """Update what is known of a segment once a batch is both appended and acknowledged."""
-        appended, told, margin = batch.appended, batch.acknowledged, self._report.margin
-        if appended is None or told is None:
+        appended, acknowledged, margin = batch.appended, batch.acknowledged, self._report.margin
+        if appended is None or acknowledged is None:
             return
+        # An acknowledgement can only be for an append that may have preceded it.
         if batch.again and max(appended, batch.again).time <= batch.latest + margin:
-            facts.doubled = facts.doubled or (last, batch.again)
-        if appended.time <= told.time + margin:
-            begun = last - batch.count + 1, appended
-            widen_span(facts.confirmed, OffsetSpan(begun[0], last + 1, appended))
+            facts.doubled = facts.doubled or LoggedOffset(last, batch.again)
+        if appended.time <= acknowledged.time + margin:
+            begun = LoggedOffset(last - batch.count + 1, appended)
+            widen_span(facts.confirmed, OffsetSpan(begun.offset, last + 1, appended))
             facts.begun = min(facts.begun or begun, begun)
-            if not facts.newest or facts.newest[0] <= appended:
-                facts.newest = appended, last, told
+            if not facts.newest or facts.newest.appended <= appended:
+                facts.newest = ConfirmedAppend(appended, last, acknowledged)
 
     def add_claim(self, event: LogEvent, segment_id: SegmentId, sort: Sort, number: int) -> None:
         """Record that a node reports a store's answer, which the store's own events must confirm.
@@ -353,7 +386,7 @@ class Segments:
             self._report_or_defer(segment_id, facts)
         claim = ReportedAnswer(event.place, event.until, event.header, segment_id, sort, number)
         if self._is_confirmed(claim, facts):
-            self._report.tally[NEEDS[sort][0], ""] += 1
+            self._report.tally[NEEDS[sort].invariant, ""] += 1
             return
         self._claims.append(claim)
         self.decide_claims()
@@ -364,9 +397,10 @@ class Segments:
         If a store reached the offset by an unknown append, the claim's own event is returned.
         """
         if claim.sort != "stored":
+            # A fence answers with an end offset, and a length is that end minus the start.
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
-        if facts.stored is None or facts.stored[0] < claim.number:
+        if facts.stored is None or facts.stored.offset < claim.number:
             return []
         batch = self._batches.get((claim.segment_id, claim.number - 1))
         # Which append was the first to reach so far is known only while they rise.
@@ -382,9 +416,9 @@ class Segments:
 
         For the sealed length of a registered segment, that store must be one of its replicas.
         """
-        is_any = claim.sort != "length" or not facts.registered
+        any_store_counts = claim.sort != "length" or not facts.registered
         answers = self._timely_answers(claim, facts)
-        return any(is_any or each.node in facts.replicas for each in answers)
+        return any(any_store_counts or each.node in facts.replicas for each in answers)
 
     def decide_claims(self, *, is_last: bool = False) -> None:
         """Check the store answers that others reported against the stores' own events, in order.
@@ -398,8 +432,8 @@ class Segments:
             reason = ""
             if not self._is_confirmed(claim, facts):
                 reason = self._why_unsure(claim, facts)
-                is_due = is_last or len(self._claims) > CLAIMS
-                if not is_due and self._may_be_decided_later(claim, reason):
+                must_decide = is_last or len(self._claims) > CLAIMS
+                if not must_decide and self._may_be_decided_later(claim, reason):
                     return
                 if not reason:
                     answers = tuple(self._matching_answers(claim, facts))
@@ -408,7 +442,7 @@ class Segments:
                     text = unconfirmed_violation(claim, facts).text
                     said = f"{claim.place}: {text}; undecided, as {reason}"
                     self._report.add_flaw("length", Exit.OK, said)
-            self._report.tally[NEEDS[claim.sort][0], reason] += 1
+            self._report.tally[NEEDS[claim.sort].invariant, reason] += 1
             self._claims.popleft()
 
     def _may_be_decided_later(self, claim: ReportedAnswer, doubt: str) -> bool:
@@ -416,11 +450,13 @@ class Segments:
 
         While this `claim` waits, all claims after it in the queue wait too.
         """
-        if NEEDS[claim.sort][1] not in self._report.kinds:
+        if NEEDS[claim.sort].event_kind not in self._report.kinds:
             return False
-        if not self._stores or not all(is_read_past(one, claim) for one in self._stores.values()):
+        if not self._stores or not all(
+            is_read_past(store, claim) for store in self._stores.values()
+        ):
             return True
-        latest = max(one.last.until for one in self._stores.values())
+        latest = max(store.last.until for store in self._stores.values())
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
 
     def _why_unsure(self, claim: ReportedAnswer, facts: SegmentFacts) -> str:  # noqa: PLR0911 - one for each reason
@@ -428,7 +464,7 @@ class Segments:
 
         Returns an empty string if a real answer would certainly have been logged.
         """
-        kind = NEEDS[claim.sort][1]
+        kind = NEEDS[claim.sort].event_kind
         stores = [self._stores.get(each) for each in sorted(facts.replicas)]
         if claim.header.skew is None or any(one and one.last.header.skew is None for one in stores):
             return "the header gives no skew_ms"
@@ -446,20 +482,22 @@ class Segments:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_read_past(store, claim):
                 return "the log of a replica does not cover that time"
-        is_open = claim.sort == "length" and self._may_have_other_start(claim.segment_id, begun)
-        return OTHER_START if is_open else ""
+        is_start_unsure = claim.sort == "length" and self._may_have_other_start(
+            claim.segment_id, begun
+        )
+        return OTHER_START if is_start_unsure else ""
 
-    def _may_have_other_start(self, one: SegmentId, begun: float) -> bool:
+    def _may_have_other_start(self, segment_id: SegmentId, begun: float) -> bool:
         """Return whether a frontend may have used another start offset for a segment (F6).
 
         That is possible if its refused registration may be among the commands that are missing from
         the log.
         """
-        if not self._may_lack_commands(self._created.get(one.range_id, -inf)):
+        if not self._may_lack_commands(self._created.get(segment_id.range_id, -inf)):
             return False
-        before = self._facts.get(SegmentId(one.range_id, Sequence(one.seq - 1)))
-        return not (before and before.registered) or self._may_lack_commands(
-            min(before.opened, begun - STALE)
+        previous = self._facts.get(SegmentId(segment_id.range_id, Sequence(segment_id.seq - 1)))
+        return not (previous and previous.registered) or self._may_lack_commands(
+            min(previous.opened, begun - STALE)
         )
 
     def finish(self) -> None:
@@ -487,13 +525,18 @@ class Segments:
         """Return why the log cannot decide whether a segment lost records; empty if it can."""
         if facts.is_reused or not (facts.registered or loss):
             return "the log does not show exactly one registration of the segment"
-        since = facts.registered[1].time if facts.registered else -inf
+        # Find the time from which a missing command could explain the loss.
+        since = facts.registered.place.time if facts.registered else -inf
         if loss and loss.acknowledged.time < since:
             since = -inf  # that may have been in an earlier segment with this id
-        elif loss and facts.registered and facts.registered[1].name == "command":
-            # So may a late answer, unless its batch is seen to come behind the registration.
-            came = self._batches.get((segment_id, loss.offset), LoggedBatch()).appended
-            if loss is facts.overwritten or not came or came.time <= since + self._report.margin:
+        elif loss and facts.registered and facts.registered.place.name == "command":
+            # So may a late answer, unless its batch was appended after the registration.
+            appended = self._batches.get((segment_id, loss.offset), LoggedBatch()).appended
+            if (
+                loss is facts.overwritten
+                or not appended
+                or appended.time <= since + self._report.margin
+            ):
                 since = min(since, loss.acknowledged.time - self._report.margin - LAG)
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
         if self._may_lack_commands(since, facts.latest + self._report.margin if is_final else inf):
@@ -505,15 +548,19 @@ class Segments:
         last, place = self._newest_entry(facts), max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
-        is_over = last.header.is_ended and last.place.file == place.file
+        is_log_complete = last.header.is_ended and last.place.file == place.file
         margin = self._report.margin
-        if loss in provisional_losses(facts) and not is_over and last.until <= place.time + margin:
+        if (
+            loss in provisional_losses(facts)
+            and not is_log_complete
+            and last.until <= place.time + margin
+        ):
             return "the replicated log ends before that"
         is_refused = facts.refused and not facts.registered and not facts.deleted
         is_deleted = facts.deleted and facts.deleted.time <= loss.acknowledged.time + margin
-        is_early = not last.header.is_ended and last.until < place.time + STALE
+        is_cut_off_soon = not last.header.is_ended and last.until < place.time + STALE
         edge = self._edges.get(segment_id.range_id, -inf)
-        if (is_refused or is_deleted) and is_early and edge <= loss.offset:
+        if (is_refused or is_deleted) and is_cut_off_soon and edge <= loss.offset:
             return "the log is cut off, and the segment may still be registered"
         # A retired range registers nothing, so its sealed segments are never replaced.
         is_final = facts.deleted or (facts.sealed and edge == inf)
@@ -569,6 +616,7 @@ class Segments:
         losses = signs_of_loss(facts, report.margin)
         signs = [(at, f"in segment {name}, {why}") for at, why in losses]
         # If the registration is not logged, the deletion may not be; `durability` then says so.
+        # An omission that is certain comes first.
         found = sorted(facts.omitted.items(), reverse=True) if facts.registered else []
         for is_due, omitted in found:
             omission = omitted.omission
@@ -593,11 +641,11 @@ class Segments:
             return False
         header, until = last.header, omission.until + margin
         is_covered = header is omission.header or header.until >= omission.until
-        is_over = is_covered and header.is_ended and not header.has_gap
+        is_log_complete = is_covered and header.is_ended and not header.has_gap
         return (
             "command" in header.kinds
-            and (is_over or last.place.time > until)
-            and not self._may_lack_commands(facts.registered[1].time, until)
+            and (is_log_complete or last.place.time > until)
+            and not self._may_lack_commands(facts.registered.place.time, until)
             and not omission.may_follow(facts.deleted, margin)
         )
 
@@ -647,7 +695,7 @@ def unconfirmed_violation(
     if claim.sort == "stored":
         answers = dict([facts.stored] if facts.stored else [])
     elif claim.sort == "length":
-        end += facts.registered[0] if facts.registered else min(facts.starts)
+        end += facts.registered.offset if facts.registered else min(facts.starts)
     allowed = " or ".join(map(str, answers)) or "nothing, as no store has answered"
     text = f"segment {name} is said to end at {end}; allowed: {allowed}"
     if late:

@@ -3,6 +3,10 @@
 These checks do not depend on the order of events. So they run for many events at once, sorted by
 the name of the call: the processor then runs the same code many times in a row, which is much
 faster.
+
+A call that the reference reproduces exactly needs no second replay. Any other call is left to
+`frontends`, which knows the earlier events and tries the allowed alternatives. A *stamp* is the
+part of its state that a frontend logs before or after a call.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -65,12 +69,12 @@ def stamp_before(event: LogEvent) -> Stamp:
     return parse_state_before(event.fields["before"], "before")[0]
 
 
-def parse_stamped_call(event: LogEvent, seen: LoggedCall) -> StampedCall:
+def parse_stamped_call(event: LogEvent, logged: LoggedCall) -> StampedCall:
     """Return a call with its logged states before and after it. Raises MalformedError."""
     line = event.fields
     before, front = parse_state_before(line["before"], "before")
     after = stamps.parse_stamp(line["after"], "after", before) if "after" in line else before
-    return StampedCall(seen, before, front, after)
+    return StampedCall(logged, before, front, after)
 
 
 def precheck_calls(
@@ -94,8 +98,8 @@ def precheck_calls(
     calls.sort(key=lambda pair: pair[0].name)
     observed = [none_if_malformed(effects.parse_call, event) for event, _ in calls]
     stamped = [
-        none_if_malformed(parse_stamped_call, event, seen) if seen else None
-        for (event, _), seen in zip(calls, observed, strict=True)
+        none_if_malformed(parse_stamped_call, event, logged) if logged else None
+        for (event, _), logged in zip(calls, observed, strict=True)
     ]
     for (event, known), call in zip(calls, stamped, strict=True):
         if call:
@@ -117,28 +121,28 @@ def replay_alone(event: LogEvent, call: StampedCall, options: Options | None) ->
     Returns the frontend after the call if the reference does exactly what was logged. Returns None
     if it does not, or if the call depends on earlier events.
     """
-    seen, front, op = call.seen, call.front, event.name
+    logged, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
         return None
-    if event.header.repairs or (op in LEAST and not is_documented(op, seen.args)):
+    if event.header.repairs or (op in LEAST and not is_documented(op, logged.args)):
         return None  # a repair may remember earlier calls
     if op in PRODUCES:
         call.options = options or logged_options(event)
         front = state_before_produce(event, call, call.options)
-    return replay_exactly(front, seen, partial(state_mismatch, event, call, front))
+    return replay_exactly(front, logged, partial(state_mismatch, event, call, front))
 
 
 def lacks_range(call: StampedCall) -> bool:
     """Return whether a call's `range` or `roll` names a range that its logged state lacks."""
     args = call.seen.args
-    one = args["roll"].range_id if "roll" in args else args.get("range")
-    return one is not None and one not in call.before.ranges
+    range_id = args["roll"].range_id if "roll" in args else args.get("range")
+    return range_id is not None and range_id not in call.before.ranges
 
 
 def logged_options(event: LogEvent) -> Options | None:
     """Return the frontend options that a produce event includes, or None."""
-    told = event.fields.get("options")
-    return None if told is None else effects.parse_options(told, "options")
+    options = event.fields.get("options")
+    return None if options is None else effects.parse_options(options, "options")
 
 
 def state_before_produce(event: LogEvent, call: StampedCall, options: Options | None) -> Frontend:
@@ -146,23 +150,26 @@ def state_before_produce(event: LogEvent, call: StampedCall, options: Options | 
 
     Options that the log does not give are inferred from the call.
     """
-    seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
+    logged, front, limit = call.seen, call.front, event.header.segment_max_bytes
     known = options or effects.with_segment_limit(UNKNOWN_OPTIONS, limit, call.before, call.after)
-    is_known = options is not None and is_placement_known(event, seen, front)
-    return replace(front, options=known if is_known else effects.with_logged_placement(known, seen))
+    is_known = options is not None and is_placement_known(event, logged, front)
+    return replace(
+        front, options=known if is_known else effects.with_logged_placement(known, logged)
+    )
 
 
-def is_placement_known(event: LogEvent, seen: LoggedCall, front: Frontend) -> bool:
+def is_placement_known(event: LogEvent, logged: LoggedCall, front: Frontend) -> bool:
     """Return whether the log shows enough to know which replicas a produce call must choose.
 
     That depends on the frontend's options and on the topic's policy.
     """
     views = [front.view]
     # A view that comes with one registration may name another policy for the next.
-    for _, got in seen.effects if seen.brings_view else ():
-        if isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
-            views.append(got.view.view)
-    is_shown = all(each in seen.policies for each in policies_named(seen.args["topic"], views))
+    if logged.brings_view:
+        for _, answer in logged.effects:
+            if isinstance(answer, CommandAnswer) and isinstance(answer.view, Installed):
+                views.append(answer.view.view)
+    is_shown = all(each in logged.policies for each in policies_named(logged.args["topic"], views))
     return is_shown and not event.header.is_placement_own
 
 
@@ -177,22 +184,24 @@ def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
 
 
 def state_mismatch(
-    event: LogEvent, call: StampedCall, begun: Frontend, front: Frontend
+    event: LogEvent, call: StampedCall, initial: Frontend, front: Frontend
 ) -> Mismatch | None:
     """Return how the logged state after a call differs from the reference's `front`, or None."""
-    seen, before, after = call.seen, call.before, call.after
-    if front is begun and after is before:
+    logged, before, after = call.seen, call.before, call.after
+    if front is initial and after is before:
         return None
+    # The replay may have begun with an empty journal, so add its growth to the logged length.
     journal = None if front.journal is None else len(front.journal)
     if journal is not None:
-        journal += (before.journal or 0) - len(begun.journal or ())
-    if front.view is begun.view:
+        journal += (before.journal or 0) - len(initial.journal or ())
+    if front.view is initial.view:
+        # The view is unchanged, so reuse its logged fields, which are those from `HELD` on.
         listed = before.ranges
         ranges: Any = {
             each: stamps.local_fields(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
             for each in after.ranges
         }
-        due = Stamp(ranges, before.topics, journal)
+        expected = Stamp(ranges, before.topics, journal)
     else:
         ids: dict[Any, list[Any]] = {each: [] for each in after.ranges}
         for each in {one for known in front.view.vnodes.values() for one in known.segments}:
@@ -200,34 +209,33 @@ def state_mismatch(
         selection = stamps.StampSelection(
             ids, after.topics, stamps.logs_committed_positions(event.fields)
         )
-        due = stamps.stamp_of(front, selection)
-        due.journal = journal
-    if seen.brings_view:
+        expected = stamps.stamp_of(front, selection)
+        expected.journal = journal
+    if logged.brings_view:
         # The view may have changed outside the stamp, and the journal follows that.
-        due.journal = after.journal
-    if due == after:
+        expected.journal = after.journal
+    if expected == after:
         return None
-    return stamp_mismatch(due, after, lambda part: clause_of_state(seen.op, part, seen.mode))
+    return stamp_mismatch(
+        expected, after, lambda part: clause_of_state(logged.op, part, logged.mode)
+    )
 
 
-def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """Return the first difference of the logged state `after` from the expected `due`, or None."""
-    pairs: list[tuple[Any, ...]] = [
-        (
-            key_text(each),
-            *(stamps.encode_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
-        )
-        for each, one in after.ranges.items()
-    ]
-    pairs += [
-        (name, *(stamps.encode_topic(name, x) for x in (due.topics.get(name, one), one)))
-        for name, one in after.topics.items()
-    ]
+def stamp_mismatch(expected: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
+    """Return the first difference of the logged state `after` from the expected one, or None."""
+    pairs: list[tuple[str, log_format.Line, log_format.Line]] = []
+    for range_id, range_stamp in after.ranges.items():
+        allowed = stamps.encode_range(range_id, stamps.RangeStamp(*expected.ranges[range_id]))
+        observed = stamps.encode_range(range_id, stamps.RangeStamp(*range_stamp))
+        pairs.append((key_text(range_id), allowed, observed))
+    for topic, topic_stamp in after.topics.items():
+        allowed = stamps.encode_topic(topic, expected.topics.get(topic, topic_stamp))
+        pairs.append((topic, allowed, stamps.encode_topic(topic, topic_stamp)))
     for name, allowed, observed in pairs:
         for part in allowed | observed:
             if allowed.get(part) != observed.get(part):
                 path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
                 return Mismatch(path, allowed.get(part), observed.get(part), clause(field))
-    if due.journal == after.journal:
+    if expected.journal == after.journal:
         return None
-    return Mismatch("the length of the journal", due.journal, after.journal, clause("journal"))
+    return Mismatch("the length of the journal", expected.journal, after.journal, clause("journal"))

@@ -2,6 +2,10 @@
 
 A stamp is parsed into a small frontend. For that call, the reference behaves on it as on the full
 one.
+
+For example, a frontend may know a thousand ranges, but the stamp of a produce to r0 has only r0:
+its next offset, its active segment, and the few segments of the view (the cached metadata) that the
+call can look at. So each event stays small, and can be checked without the earlier ones.
 """
 
 from bisect import bisect_left
@@ -39,12 +43,18 @@ class RangeStamp(NamedTuple):
     """The logged state of one range: the frontend's own fields, and the entries in its view."""
 
     counter: vocabulary.Offset | None
+    """The next offset."""
     sequence: vocabulary.Sequence | None
+    """The number of the next segment."""
     head: Head | None
+    """The active segment."""
     roll: vocabulary.Roll | None
+    """The segment that the frontend still has to fence and seal."""
     fence: vocabulary.Fencing | None
+    """The fence whose answer the frontend awaits."""
     unrecovered: bool
     block: Range | None
+    """The range's keys, state and ancestors, according to the view."""
     segments: tuple[Listed, ...]
 
 
@@ -58,6 +68,7 @@ FIELDS = {
 }
 """Maps each field of a range's logged state, except the view, to its field in `Frontend`."""
 HELD = len(FIELDS)
+"""How many leading fields of a `RangeStamp` are the frontend's own, and not from its view."""
 NOTHING = RangeStamp(None, None, None, None, None, False, None, ())
 
 
@@ -106,14 +117,14 @@ stay unique.
 def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
     """Build a view that contains the topics, ranges and segments of a logged state."""
     key = (id(ring), *map(id, stamp.topics.values()))
-    for one in stamp.ranges.values():
-        key += id(one.block), id(one.segments)
-    if known := VIEWS.get(key):
-        return known[0]
+    for range_stamp in stamp.ranges.values():
+        key += id(range_stamp.block), id(range_stamp.segments)
+    if cached := VIEWS.get(key):
+        return cached[0]
     topics, blocks, segments, committed, migrating = EMPTY, EMPTY, EMPTY, EMPTY, set()
-    for each, one in stamp.ranges.items():
-        blocks = blocks.set(each, one.block) if one.block else blocks
-        segments = segments.update(one.segments)
+    for range_id, range_stamp in stamp.ranges.items():
+        blocks = blocks.set(range_id, range_stamp.block) if range_stamp.block else blocks
+        segments = segments.update(range_stamp.segments)
     for name, (topic, is_migrating, groups) in stamp.topics.items():
         topics = topics.set(name, topic) if topic else topics
         migrating |= {name} if is_migrating else set()
@@ -130,57 +141,67 @@ def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
 def frontend_of(stamp: Stamp) -> Frontend:
     """Build a frontend from a logged state, with unknown options and no journal entries."""
     offsets = sequences = heads = rolling = fencing = EMPTY
-    waiting: frozenset[RangeId] = frozenset()
-    for each, (counter, sequence, head, roll, fence, waits, _, _) in stamp.ranges.items():
-        offsets = offsets if counter is None else offsets.set(each, counter)
-        sequences = sequences if sequence is None else sequences.set(each, sequence)
-        heads = heads if head is None else heads.set(each, head)
-        rolling = rolling if roll is None else rolling.set(each, roll)
-        fencing = fencing if fence is None else fencing.set(each, fence)
-        waiting = waiting | {each} if waits else waiting
-    journal, view = None if stamp.journal is None else (), view_of(stamp)
+    unrecovered: frozenset[RangeId] = frozenset()
+    for range_id, (
+        counter,
+        sequence,
+        head,
+        roll,
+        fence,
+        is_unrecovered,
+        _,
+        _,
+    ) in stamp.ranges.items():
+        offsets = offsets if counter is None else offsets.set(range_id, counter)
+        sequences = sequences if sequence is None else sequences.set(range_id, sequence)
+        heads = heads if head is None else heads.set(range_id, head)
+        rolling = rolling if roll is None else rolling.set(range_id, roll)
+        fencing = fencing if fence is None else fencing.set(range_id, fence)
+        unrecovered = unrecovered | {range_id} if is_unrecovered else unrecovered
+    journal = None if stamp.journal is None else ()
+    view = view_of(stamp)
     return Frontend(
-        UNKNOWN_OPTIONS, view, offsets, heads, sequences, rolling, fencing, waiting, journal
+        UNKNOWN_OPTIONS, view, offsets, heads, sequences, rolling, fencing, unrecovered, journal
     )
 
 
-def local_fields(front: Frontend, one: RangeId) -> tuple[Any, ...]:
+def local_fields(frontend: Frontend, range_id: RangeId) -> tuple[Any, ...]:
     """Return what a frontend stores for one range outside its view, in the order of `FIELDS`."""
     return (
-        front.offsets.get(one),
-        front.sequences.get(one),
-        front.heads.get(one),
-        front.rolling.get(one),
-        front.fencing.get(one),
-        one in front.unrecovered,
+        frontend.offsets.get(range_id),
+        frontend.sequences.get(range_id),
+        frontend.heads.get(range_id),
+        frontend.rolling.get(range_id),
+        frontend.fencing.get(range_id),
+        range_id in frontend.unrecovered,
     )
 
 
-def stamp_of(front: Frontend, selection: StampSelection) -> Stamp:
+def stamp_of(frontend: Frontend, selection: StampSelection) -> Stamp:
     """Return the stamp (logged state) of the selected ranges and topics of a frontend."""
     ranges, topics = {}, {}
     for range_id, ids in selection.ranges.items():
-        known = metadata_of(front.view, range_id.topic)
+        metadata = metadata_of(frontend.view, range_id.topic)
         listed = [
-            (one, without_size_and_times(known.segments[one]))
-            for one in sorted(ids)
-            if one in known.segments
+            (segment_id, without_size_and_times(metadata.segments[segment_id]))
+            for segment_id in sorted(ids)
+            if segment_id in metadata.segments
         ]
-        parts = (*local_fields(front, range_id), known.ranges.get(range_id), tuple(listed))
+        parts = (*local_fields(frontend, range_id), metadata.ranges.get(range_id), tuple(listed))
         ranges[range_id] = RangeStamp._make(parts)
     for name in selection.topics:
-        known = metadata_of(front.view, name)
-        rows = known.committed.items() if selection.has_positions else ()
-        committed = Map({group: at for (group, topic), at in rows if topic == name})
-        topics[name] = TopicStamp(known.topics.get(name), name in known.migrating, committed)
-    return Stamp(ranges, topics, None if front.journal is None else len(front.journal))
+        metadata = metadata_of(frontend.view, name)
+        rows = metadata.committed.items() if selection.has_positions else ()
+        committed = Map({group: positions for (group, topic), positions in rows if topic == name})
+        topics[name] = TopicStamp(metadata.topics.get(name), name in metadata.migrating, committed)
+    return Stamp(ranges, topics, None if frontend.journal is None else len(frontend.journal))
 
 
-def without_size_and_times(one: Segment) -> Segment:
+def without_size_and_times(segment: Segment) -> Segment:
     """Return a segment without its size and its times, which no frontend uses."""
-    if one.byte_size is None and one.opened_at is None:
-        return one
-    return replace(one, byte_size=None, opened_at=None, sealed_at=None)
+    if segment.byte_size is None and segment.opened_at is None:
+        return segment
+    return replace(segment, byte_size=None, opened_at=None, sealed_at=None)
 
 
 # What a stamp has to show
@@ -210,14 +231,17 @@ def required_topics(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
     named = [args.get("topic"), args.get("name")]
     if logs_committed_positions(event) or KIND_OF[event["event"]] == "seal":
         named += [each.topic for each in ranges]
-    for each in args["commands"] if "commands" in ARGUMENTS[event["event"]] else ():
-        named += each[2:3] if each[0] == "commit_offset" else each[1:2]
+    if "commands" in ARGUMENTS[event["event"]]:
+        for command in args["commands"]:
+            # A command is a list. Its topic, if any, follows the tag, or in a commit the group.
+            named += command[2:3] if command[0] == "commit_offset" else command[1:2]
     return {TopicName(each) for each in named if isinstance(each, str)}
 
 
 def required_ranges(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
     """Return the ranges that a call's logged states must include, given the ids that it names."""
     ranges = set(map(log_format.range_of, named))
+    # A consumer's read goes through the range's ancestors too.
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):
             block = metadata_of(view, each.topic).ranges.get(each)
@@ -230,27 +254,35 @@ def select_parts(
 ) -> StampSelection:
     """Return the ranges, segments and topics that a call's logged states must include."""
     named, name = log_format.ids_named_by(event), event["event"]
-    ranges, fronts = required_ranges(event, named, before.view), (before, after, *between)
+    ranges, frontends = required_ranges(event, named, before.view), (before, after, *between)
     topics = required_topics(event, ranges)
     is_placed = name not in {"produce", "produce_plan"} or "ok" in event["reply"]
+    # These calls, and a failed produce, may depend on active ranges that they do not name.
     if logs_committed_positions(event) or not is_placed:
-        for listed in (one for front in fronts for one in front.view.vnodes.values()):
+        for listed in (one for frontend in frontends for one in frontend.view.vnodes.values()):
             topics.update(listed.topics if name in {"put_cache", "open"} else ())
             active = (each for each, block in listed.ranges.items() if block.state is State.ACTIVE)
             ranges.update(each for each in active if each.topic in topics)
     if name in OF_HELD:
         ranges.update(before.heads, before.rolling, before.fencing)
+    # Add every range that the call changed.
     if after is not before:
-        held = {one for front in fronts for part in FIELDS.values() for one in getattr(front, part)}
+        held = {
+            one
+            for frontend in frontends
+            for part in FIELDS.values()
+            for one in getattr(frontend, part)
+        }
         ranges.update(one for one in held if local_fields(before, one) != local_fields(after, one))
     args = event.get("args", {})
     cursor = args.get("cursor")
     offset = cursor[1] if isinstance(cursor, list) else args.get("offset")
     ids = [each for each in named if isinstance(each, SegmentId)]
     shown = {each: required_segments(before, each, ids, offset) for each in sorted(ranges)}
-    for front in (after, *between):
-        for each in shown if front.view is not before.view else ():
-            shown[each] |= required_segments(front, each, ids, offset)
+    for frontend in (after, *between):
+        if frontend.view is not before.view:
+            for each in shown:
+                shown[each] |= required_segments(frontend, each, ids, offset)
     return StampSelection(shown, sorted(topics), logs_committed_positions(event))
 
 
@@ -264,33 +296,34 @@ def segments_by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
 
 
 def required_segments(
-    front: Frontend, range_id: RangeId, named: Iterable[SegmentId], offset: int | None
+    frontend: Frontend, range_id: RangeId, named: Iterable[SegmentId], offset: int | None
 ) -> set[SegmentId]:
     """Return the segments of a range that a call may look at, and so must be logged.
 
     These are the first, the last, those that the call refers to, and their neighbours. If the
     listed segments may overlap, all are returned.
     """
-    listed = segments_by_range(metadata_of(front.view, range_id.topic)).get(range_id, [])
+    listed = segments_by_range(metadata_of(frontend.view, range_id.topic)).get(range_id, [])
     ids = [each for each, _ in listed]
     if any(
         one.length is None or one.start_offset + max(one.length, 0) > other.start_offset
         for (_, one), (_, other) in pairwise(listed)
     ):
         return set(ids)
-    head, roll = front.heads.get(range_id), front.rolling.get(range_id)
+    head, roll = frontend.heads.get(range_id), frontend.rolling.get(range_id)
     wanted = [*named, *([head.id] if head else []), *([roll.segment_id] if roll else [])]
     anchors = {-1, len(ids)} | {bisect_left(ids, one) for one in wanted if one[0] == range_id}
     if offset is not None:
         anchors.add(bisect_left(listed, offset, key=lambda pair: pair[1].start_offset))
     kept = set(anchors)
+    # Reads pass over empty segments, so go on in each direction until one has records.
     for anchor in anchors:
         for side in (range(anchor + 1, len(ids)), range(anchor - 1, -1, -1)):
-            for at in side:
-                kept.add(at)
-                if (listed[at][1].length or 0) > 0:
+            for index in side:
+                kept.add(index)
+                if (listed[index][1].length or 0) > 0:
                     break
-    return {ids[at] for at in kept if 0 <= at < len(ids)}
+    return {ids[index] for index in kept if 0 <= index < len(ids)}
 
 
 # How a stamp is written
@@ -300,17 +333,17 @@ COMMITTED = codec_for(Map[vocabulary.Group, Positions])
 
 
 @lru_cache(KEPT)
-def encode_range(range_id: RangeId, one: RangeStamp) -> Line:
+def encode_range(range_id: RangeId, stamp: RangeStamp) -> Line:
     """Encode the logged state of one range as JSON."""
-    head, roll, fence, block = one.head, one.roll, one.fence, one.block
+    head, roll, fence, block = stamp.head, stamp.roll, stamp.fence, stamp.block
     return {
         "range": RANGE.encode(range_id),
-        "counter": one.counter,
-        "sequence": one.sequence,
+        "counter": stamp.counter,
+        "sequence": stamp.sequence,
         "head": head and [head.id.seq, head.start_offset, head.bytes, list(head.replica_set)],
         "roll": roll and [roll.segment_id.seq, roll.start_offset, roll.primary, roll.fence_sent_at],
         "fence": fence and [fence.segment_id.seq, fence.sent_at],
-        "unrecovered": one.unrecovered,
+        "unrecovered": stamp.unrecovered,
         "block": block
         and [
             *(block.key_start, block.key_end, block.keyspace_size, block.state.value),
@@ -319,18 +352,18 @@ def encode_range(range_id: RangeId, one: RangeStamp) -> Line:
         "segments": [
             [each.seq, segment.start_offset, segment.length, list(segment.replica_set)]
             + ([segment.moves] if isinstance(segment, MovedSegment) else [])
-            for each, segment in one.segments
+            for each, segment in stamp.segments
         ],
     }
 
 
-def encode_topic(name: TopicName, one: TopicStamp) -> Line:
+def encode_topic(name: TopicName, stamp: TopicStamp) -> Line:
     """Encode the logged state of one topic as JSON."""
-    term: Line = {"name": name, "topic": TOPIC.encode(one.topic)}
-    if one.migrating:
+    term: Line = {"name": name, "topic": TOPIC.encode(stamp.topic)}
+    if stamp.migrating:
         term["migrating"] = True
-    if one.committed:
-        term["committed"] = COMMITTED.encode(one.committed)
+    if stamp.committed:
+        term["committed"] = COMMITTED.encode(stamp.committed)
     return term
 
 
@@ -361,6 +394,7 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
     "block": {(int, int, int, str, list)},
     "segments": {(int, int, each, list, *moves) for each in NUMBER for moves in ((), (int,))},
 }
+"""The allowed types of the items in each list of `ROWS`."""
 
 
 @log_format.with_cache
@@ -372,53 +406,66 @@ def parse_row(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
     part, range_id, row = term[0], log_format.range_id_of(term[1], name), term[2]
     if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
         raise wrong_value(f"{name}.{part}", f"[{ROWS[part]}]", row)
-    one = SegmentId(range_id, row[0])
+    segment_id = SegmentId(range_id, row[0])
     match part:
         case "head":
-            return Head(one, row[1], row[2], log_format.brokers_of(row[3], name))
+            _, start, size, replicas = row
+            return Head(segment_id, start, size, log_format.brokers_of(replicas, name))
         case "roll":
-            return vocabulary.Roll(range_id, one, row[2], row[1], row[3])
+            _, start, primary, sent_at = row
+            return vocabulary.Roll(range_id, segment_id, primary, start, sent_at)
         case "fence":
-            return vocabulary.Fencing(one, row[1])
+            _, sent_at = row
+            return vocabulary.Fencing(segment_id, sent_at)
         case "block":
-            parents = tuple(log_format.range_id_of([range_id.topic, each], name) for each in row[4])
+            key_start, key_end, size, state_name, ancestors = row
+            parents = tuple(
+                log_format.range_id_of([range_id.topic, each], name) for each in ancestors
+            )
             return Range(
-                row[0], row[1], max(row[2], 1), codec_for(State).decode(row[3], name), parents
+                key_start, key_end, max(size, 1), codec_for(State).decode(state_name, name), parents
             )
         case _:
-            state = State.ACTIVE if row[2] is None else State.SEALED
-            parts = range_id, log_format.brokers_of(row[3], name), row[1], state, row[2]
-            return one, MovedSegment(*parts, moves=row[4]) if row[4:] else Segment(*parts)
+            _, start, length, replicas, *moves = row
+            state = State.ACTIVE if length is None else State.SEALED
+            parts = range_id, log_format.brokers_of(replicas, name), start, state, length
+            return segment_id, MovedSegment(*parts, moves=moves[0]) if moves else Segment(*parts)
 
 
 @log_format.with_cache
 def parse_view_range(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401 - a term of the log
     """Parse what a logged view says about one range: its id, its `Range` and its segments."""
-    one, block, segments = term
-    listed = dict([parse_row(["segments", one, each], name) for each in items(segments, name)])
-    range_id = log_format.range_id_of(one, f"{name}.range")
-    read = None if block is None else parse_row(["block", one, block], name)
-    return range_id, read, tuple(sorted(listed.items()))
+    raw_id, block, segments = term
+    listed = dict([parse_row(["segments", raw_id, each], name) for each in items(segments, name)])
+    range_id = log_format.range_id_of(raw_id, f"{name}.range")
+    parsed_block = None if block is None else parse_row(["block", raw_id, block], name)
+    return range_id, parsed_block, tuple(sorted(listed.items()))
 
 
 @log_format.with_cache
 def parse_range_stamp(term: terms.Term, name: str) -> tuple[RangeId, RangeStamp]:
     """Parse the logged state of one range. Every part must be present, even if it is null."""
     try:
-        one, counter, sequence, head, roll, fence, waits, block, listed = PARTS(fields(term, name))
+        raw_id, counter, sequence, head, roll, fence, is_unrecovered, block, listed = PARTS(
+            fields(term, name)
+        )
     except KeyError as error:
         raise terms.MalformedError(f"{name}.ranges: {error.args[0]} is missing") from None
-    if type(counter) not in NUMBER or type(sequence) not in NUMBER or type(waits) is not bool:
+    if (
+        type(counter) not in NUMBER
+        or type(sequence) not in NUMBER
+        or type(is_unrecovered) is not bool
+    ):
         said = "counter and sequence are whole numbers or null, and unrecovered is true or false"
         raise terms.MalformedError(f"{name}.ranges: {said}")
-    range_id, block, listed = parse_view_range([one, block, listed], name)
+    range_id, block, listed = parse_view_range([raw_id, block, listed], name)
     parts = (
         counter,
         sequence,
-        None if head is None else parse_row(["head", one, head], name),
-        None if roll is None else parse_row(["roll", one, roll], name),
-        None if fence is None else parse_row(["fence", one, fence], name),
-        waits,
+        None if head is None else parse_row(["head", raw_id, head], name),
+        None if roll is None else parse_row(["roll", raw_id, roll], name),
+        None if fence is None else parse_row(["fence", raw_id, fence], name),
+        is_unrecovered,
         block,
         listed,
     )
@@ -440,10 +487,10 @@ def parse_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Sta
     """Parse a logged state. Ranges and topics that it omits are taken from `before`."""
     given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
-    for each in () if given.get("ranges") is None else items(given["ranges"], name):
-        range_id, ranges[range_id] = parse_range_stamp(each, name)
-    for each in () if given.get("topics") is None else items(given["topics"], name):
-        topic, topics[topic] = parse_topic_stamp(each, name)
+    if given.get("ranges") is not None:
+        ranges.update([parse_range_stamp(each, name) for each in items(given["ranges"], name)])
+    if given.get("topics") is not None:
+        topics.update([parse_topic_stamp(each, name) for each in items(given["topics"], name)])
     journal = given.get("journal")
     if journal is not None and type(journal) is not int:
         raise wrong_value(f"{name}.journal", "a number of commands, or null", journal)
@@ -453,10 +500,10 @@ def parse_stamp(term: terms.Term, name: str, before: Stamp | None = None) -> Sta
 def stamp_schema() -> Schema:
     """Return the JSON Schema of a stamp, the logged state of a frontend."""
 
-    def row_schema(said: str, *parts: Schema) -> Schema:
+    def row_schema(description: str, *parts: Schema) -> Schema:
         """Return the schema of a JSON list with exactly these items."""
         shape = {"prefixItems": list(parts), "minItems": len(parts), "items": False}
-        return {"description": said, "type": "array", **shape}
+        return {"description": description, "type": "array", **shape}
 
     number, brokers = json_schemas.or_null(WHOLE), array(WORD)
     block = (COUNT, COUNT, COUNT, codec_for(State).schema, array(COUNT))

@@ -1,4 +1,12 @@
-"""Checks the events of one store against the reference's store."""
+"""Checks the events of one store against the reference's store.
+
+Each answer of a store shows where its copy of a segment ends, and whether it is fenced. The next
+answer must follow from that. For example, after a fence has answered with the end 5, an append must
+be refused with `sealed` and 5.
+
+`report.tally["stores", reason]` counts the events that could not be checked for that reason. The
+empty reason counts those that were checked.
+"""
 
 from collections import OrderedDict
 from typing import NamedTuple
@@ -55,8 +63,8 @@ def copy_after(event: LogEvent, segment_id: SegmentId) -> CopyState | None:
         case _, {"error": _}:
             return None
         case _:
-            due = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
-            raise MalformedError(f"reply is neither an error nor {due} in integers")
+            expected = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
+            raise MalformedError(f"reply is neither an error nor {expected} in integers")
 
 
 class StoreJudge:
@@ -98,6 +106,7 @@ class StoreJudge:
             return after
         if before is not None:
             self._check_change(event, before, after)
+        # If the end and the fence are unchanged, keep the first event that showed them.
         is_same = before is not None and before[:3] == after[:3] and after.size is None
         is_same = is_same and segment_id not in self._unsure
         self._unsure.discard(segment_id)
@@ -140,18 +149,19 @@ class StoreJudge:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
         is_unsure = after.segment_id in self._unsure
+        # The kinds of requests that cannot have changed the copy without the log showing it.
         logged = frozenset() if is_unsure else event.header.kinds - before.failed
-        found = store_mismatch(event, logged, before, after)
-        if found and is_unsure:
-            said = f"{event.place}: {found}. Since {before.place} the store has lost data"
+        mismatch = store_mismatch(event, logged, before, after)
+        if mismatch and is_unsure:
+            said = f"{event.place}: {mismatch}. Since {before.place} the store has lost data"
             self._report.add_flaw("store", Exit.UNDETERMINED, f"{said}, or a `drop` is not logged")
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
         self._report.tally["stores", ""] += 1
-        if found:
+        if mismatch:
             about = frozenset({after.segment_id})
             violation = LogViolation(
-                event.place, "stores", found.clause, str(found), (before.place,), about
+                event.place, "stores", mismatch.clause, str(mismatch), (before.place,), about
             )
             self._report.add_impossible(violation)
 
@@ -163,7 +173,7 @@ def is_written_back(event: LogEvent, before: CopyState, after: CopyState) -> boo
 
 
 def store_mismatch(
-    event: LogEvent, kinds: frozenset[str], before: CopyState, after: CopyState
+    event: LogEvent, logged_kinds: frozenset[str], before: CopyState, after: CopyState
 ) -> Mismatch | None:
     """Return a mismatch if the reference's store cannot give the logged answer, else None.
 
@@ -175,21 +185,22 @@ def store_mismatch(
         if after.end == before.end or (after.end > before.end and not before.is_fenced):
             return None
         return Mismatch("end", before.end, after.end, "ROL-2" if before.is_fenced else "ROL-34")
-    size = count(field(event.fields, "count", ""), "count") if name == "append" else 0
+    batch_size = count(field(event.fields, "count", ""), "count") if name == "append" else 0
     end = before.end
-    if not before.is_fenced and not kinds >= GROWING:
-        end = max(end, after.end if after.is_fenced else after.end - size)
-    is_fenced = before.is_fenced or (after.is_fenced and "fence" not in kinds)
+    # Unlogged appends may have extended the copy, and an unlogged fence may have closed it.
+    if not before.is_fenced and not logged_kinds >= GROWING:
+        end = max(end, after.end if after.is_fenced else after.end - batch_size)
+    is_fenced = before.is_fenced or (after.is_fenced and "fence" not in logged_kinds)
     latch = Latch(Offset(end), ByteSize(before.size or 0)) if is_fenced else None
     if name == "fence":
-        _, due, held = store.fence(Log(Offset(end), (), latch))
-        answered = after.size if None in {before.size, after.size} else held
-        if (due, answered) == (after.end, after.size):
+        _, expected, size_in_bytes = store.fence(Log(Offset(end), (), latch))
+        answered = after.size if None in {before.size, after.size} else size_in_bytes
+        if (expected, answered) == (after.end, after.size):
             return None
         clause = "ROL-1" if before.is_fenced else "ROL-43"
-        return Mismatch("reply", {"ok": [due, answered]}, event.fields["reply"], clause)
+        return Mismatch("reply", {"ok": [expected, answered]}, event.fields["reply"], clause)
     # The last record stands for its batch, however long that is.
-    _, reply = store.append(Log(Offset(end + size - 1), (), latch), ONE)
+    _, reply = store.append(Log(Offset(end + batch_size - 1), (), latch), ONE)
     if reply == (Sealed(Offset(after.end)) if after.is_fenced else Appended(Offset(after.end - 1))):
         return None
     clause = "ROL-2" if is_fenced else "ROL-31"

@@ -60,6 +60,7 @@ def parse_time(term: Any, name: str, unit: str | None = None) -> float:  # noqa:
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
     if unit is None and looks_like_milliseconds(term):
         return term
+    # The units in which this number is a time before `LATEST`, the coarsest first.
     fitting = [each for each, (_, size) in UNITS.items() if abs(term) * size < LATEST * 10**6]
     if unit in fitting:
         return float(to_milliseconds(term, unit))

@@ -1,4 +1,8 @@
-"""Compares the views that different frontends install, when the control plane's log is missing."""
+"""Compares the views that different frontends install, when the control plane's log is missing.
+
+The control plane is a replicated state machine, so its log index determines its state. If f1 and f2
+both read at index 12, and only f1 sees a segment as sealed, one of the two reads is wrong.
+"""
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
@@ -40,16 +44,20 @@ class Views:
         """
         shown: dict[Any, Any] = {**after.topics}
         shown.update(after.ranges)
-        for name, one in shown.items():
+        for name, stamp in shown.items():
             topic = name.topic if isinstance(name, RangeId) else name
             vnode = vnodes.route(event.header.ring, topic)
             if vnode is None or not indexes.get(vnode):
                 continue
-            first, place = self._read.setdefault((vnode, indexes[vnode], name), (one, event.place))
+            first, place = self._read.setdefault(
+                (vnode, indexes[vnode], name), (stamp, event.place)
+            )
             if len(self._read) > READS:
                 self._read.popitem(last=False)
-            for found in view_mismatches(name, first, one) if first is not one else ():
-                text = f"in the view at index {indexes[vnode]}, {found}, or the other read is wrong"
+            for mismatch in view_mismatches(name, first, stamp) if first is not stamp else ():
+                text = (
+                    f"in the view at index {indexes[vnode]}, {mismatch}, or the other read is wrong"
+                )
                 self._report.add_impossible(
                     LogViolation(event.place, "views", "RFR-1", text, (place,))
                 )
@@ -62,6 +70,8 @@ def view_mismatches(name: RangeId | TopicName, first: Any, other: Any) -> Iterat
         if first != other:
             yield Mismatch(f"topic {name}", encode_topic(name, first), encode_topic(name, other))
         return
+    # Blank the frontends' own fields, which may differ. Then compare the two as consecutive states
+    # with no call in between.
     first, other = (RangeStamp._make(NOTHING[:HELD] + each[HELD:]) for each in (first, other))
     part = unexplained_field(first, other, unlogged_calls(ALL), has_view=True)
     if part := part or ("segments" if first.segments[:1] != other.segments[:1] else None):

@@ -3,6 +3,10 @@
 A frontend is blamed only if one of its calls is a mismatch with the specification. Harm to clients
 is attributed to that mismatch if it disappears when the same schedule runs with the reference as
 every frontend. Harm without a mismatch is a hole in the documented protocol.
+
+A seed that reaches new code or a mismatch is *mutated*, as in a fuzzer. For example, the seed
+`31.960` is made on turn 9. It keeps the first 60% of the actions of seed 31, and draws the rest
+anew. A *member* is the implementation that runs a frontend.
 """
 
 from collections import Counter
@@ -36,6 +40,7 @@ from malachi_model.checker.support.wording import counted
 WARM = 8
 """The number of new seeds that are played before any earlier seed is mutated."""
 CONTROLS = 4
+"""How often the reference replays a run with other timing, before harm is blamed on a mismatch."""
 LATE = 20
 """A client request counts as late if it ends this many milliseconds later than with the reference.
 
@@ -43,6 +48,7 @@ For comparison, a message takes up to six milliseconds.
 """
 SERVICE = "worse service"
 OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
+"""The kinds of harm that concern the delivery of records."""
 
 
 class Damage(IntEnum):
@@ -109,38 +115,39 @@ def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     must not show the same harm.
     """
     reference = LocalMember(repairs=run.schedule.shape.repairs)
-    twin = replay_with(run, reference)
-    kinds = {each.kind for each in run.harm} - harm_kinds(twin)
+    replay = replay_with(run, reference)
+    kinds = {each.kind for each in run.harm} - harm_kinds(replay)
     for number in range(controls if kinds else 0):
         kinds -= harm_kinds(replay_with(run, reference, jittered(run.schedule, number)))
     # One hole harms records in several ways, so none counts where the reference has one.
-    if any(each.kind in OF_RECORDS for each in twin.harm):
+    if any(each.kind in OF_RECORDS for each in replay.harm):
         kinds -= OF_RECORDS
     if kinds:
         return next(each for each in run.harm if each.kind in kinds)
-    return worse_service(run, twin)
+    return worse_service(run, replay)
 
 
-def worse_service(run: SeedRun, twin: SeedRun) -> ClientHarm | None:
+def worse_service(run: SeedRun, replay: SeedRun) -> ClientHarm | None:
     """Return a harm if a run's mismatch made it serve a request worse than the reference did.
 
-    `twin` is the reference's run of the same schedule. Only the first request that differs counts.
+    `replay` is the reference's run of that schedule. Only the first request that differs counts.
     """
-    served = Clients(twin).served
+    reference_outcomes = Clients(replay).served
     pairs = [
-        (one, other)
-        for key, one in Clients(run).served.items()
-        if (other := served.get(key)) and (is_worse(one, other) or is_worse(other, one))
+        (actual, expected)
+        for key, actual in Clients(run).served.items()
+        if (expected := reference_outcomes.get(key))
+        and (is_worse(actual, expected) or is_worse(expected, actual))
     ]
     if not pairs or run.departure is None:
         return None
-    one, other = min(pairs, key=lambda pair: min(pair[0].time, pair[1].time))
-    if not is_worse(one, other) or one.time < run.steps[run.departure.step].time:
+    actual, expected = min(pairs, key=lambda pair: min(pair[0].time, pair[1].time))
+    if not is_worse(actual, expected) or actual.time < run.steps[run.departure.step].time:
         return None
-    said = f"{one.outcome}; with the reference it {other.outcome}"
-    if one.rank == other.rank:
-        said = f"{one.outcome} {one.time - other.time} ms later than with the reference"
-    return ClientHarm(SERVICE, "", f"{one.request} {said}")
+    text = f"{actual.outcome}; with the reference it {expected.outcome}"
+    if actual.rank == expected.rank:
+        text = f"{actual.outcome} {actual.time - expected.time} ms later than with the reference"
+    return ClientHarm(SERVICE, "", f"{actual.request} {text}")
 
 
 def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
@@ -151,23 +158,23 @@ def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
 
 def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
     """Return the findings whose remedy removes this harm when the reference replays the run."""
-    calls: dict[tuple[str, ...], dict[str, Any]] = {}
-    for op, several in remedied_calls().items():
-        for each in several:
-            calls.setdefault(each.findings, {})[op] = each.operation.run
+    fixed_calls: dict[tuple[str, ...], dict[str, Any]] = {}
+    for op, fixes in remedied_calls().items():
+        for fix in fixes:
+            fixed_calls.setdefault(fix.findings, {})[op] = fix.operation.run
 
     def is_harmed(member: LocalMember) -> bool:
         """Replay with `member` as all frontends; True on harm (the same kind, if isolated)."""
-        twin = replay_with(run, member)
+        replay = replay_with(run, member)
         if harm.kind in all_invariants():
-            check_invariants(twin, [member] * run.schedule.shape.frontends)
-        return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
+            check_invariants(replay, [member] * run.schedule.shape.frontends)
+        return harm.kind in replay.reported if harm in run.isolated else bool(replay.harm)
 
     if run.schedule.shape.repairs or not is_harmed(LocalMember()):
         return []  # the reference does not take the freedom that leads there
     return [
         names[0]
-        for names, changed in calls.items()
+        for names, changed in fixed_calls.items()
         if not is_harmed(LocalMember(FaultyBroker("remedy", "", changed)))
     ]
 
@@ -178,6 +185,7 @@ class ParentSeed:
 
     seed: str
     worth: float
+    """The seed's priority for mutation. It is halved each time that the seed is chosen."""
     departs: int
     """The percentage of the seed's actions that precede its mismatch; 0 if it has none.
 
@@ -257,14 +265,14 @@ class Campaign:
         corpus: list[ParentSeed] = []
         fresh = int(first.partition(".")[0])
         for turn in range(number):
-            kept = 0
+            kept_percent = 0
             if turn == 0:
                 self.seed = first
             elif is_steered and turn >= WARM and turn % 2 and corpus:
                 parent = max(corpus, key=lambda each: each.worth)
                 parent.worth /= 2
-                kept = parent.departs or Dice(turn).pick(range(33, 83))
-                self.seed = f"{parent.seed}.{turn}{kept:02}"
+                kept_percent = parent.departs or Dice(turn).pick(range(33, 83))
+                self.seed = f"{parent.seed}.{turn}{kept_percent:02}"
             else:
                 fresh += 1
                 self.seed = str(fresh)
@@ -275,7 +283,8 @@ class Campaign:
             check_invariants(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
             departs = percent_before_mismatch(run)
-            worth = (self.coverage.score - score + 200 * (departs > kept)) * turn
+            worth = (self.coverage.score - score + 200 * (departs > kept_percent)) * turn
+            # A seed with the greatest allowed number of mutations cannot be mutated again.
             if worth and SEED.fullmatch(f"{self.seed}.0"):
                 corpus.append(ParentSeed(self.seed, worth, departs))
             self._add_run(run)
@@ -292,6 +301,7 @@ class Campaign:
         if cause := mismatch_cause(run):
             known = self.departures.setdefault(cause, SeedFailure(run, None, 0))
             known.seeds += 1
+            # Comparing with the reference is slow, so do it only if this run may show worse harm.
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
                 found = SeedFailure(run, harm_beyond_reference(run, CONTROLS), known.seeds)
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)

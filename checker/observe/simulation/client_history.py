@@ -1,4 +1,9 @@
-"""Builds the client history of a simulated run, and records the outcome of each request."""
+"""Builds the client history of a simulated run, and records the outcome of each request.
+
+The simulation reports *facts*, such as "these records were acknowledged". They become the lines
+that real clients would have recorded. The outcomes serve to compare two runs of one schedule, for
+example to find a write that fails with the user's frontend and succeeds with the reference.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -21,6 +26,7 @@ class PendingProduce:
     number: int
     records: tuple[Record, ...]
     left: int
+    """How many of the records are still unanswered."""
     is_ok: bool = True
 
 
@@ -60,7 +66,7 @@ class Clients:
         The key is the index of the step before which a line is printed.
         """
         self._producing: dict[bytes, PendingProduce] = {}
-        self._name = ""
+        self._frontend = ""
         for each in run.seen:
             happened, self._time, self._action, self._steps, self._is_final = each
             self._add_facts(happened)
@@ -70,9 +76,9 @@ class Clients:
         for fact in happened:
             match fact:
                 case facts.Acting(name):
-                    self._name = name
+                    self._frontend = name
                 case facts.Requested(topic, records):
-                    number = self._add_produce(f"a producer at {self._name}", topic, records)
+                    number = self._add_produce(f"a producer at {self._frontend}", topic, records)
                     request = PendingProduce(number, records, len(records))
                     self._producing |= {each.value: request for each in records}
                 case facts.Acknowledged(records) | facts.Refused(records):
@@ -82,7 +88,7 @@ class Clients:
                     self._add_produce("the network", segment_id.range_id.topic, records)
                 case facts.Consuming():
                     for got in fact.ranges:
-                        self._consume(fact, got)
+                        self._add_consume(fact, got)
                 case facts.Fetched(range_id, offset, records):
                     what = f"the read of {key_text(range_id)} at offset {offset}"
                     self._log_outcome(what, f"has {records_text(records)}", len(records))
@@ -113,7 +119,7 @@ class Clients:
         A higher `rank` means a better outcome. Requests outside the schedule are skipped.
         """
         if self._action:
-            request = f"{request} at {self._name}"
+            request = f"{request} at {self._frontend}"
             self.served[self._action, request] = RequestOutcome(self._time, request, outcome, rank)
 
     def _add_produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
@@ -125,29 +131,34 @@ class Clients:
         for record in records:
             if (request := self._producing.pop(record.value, None)) is None:
                 continue
-            request.left, request.is_ok = request.left - 1, request.is_ok and is_ok
+            request.left -= 1
+            request.is_ok = request.is_ok and is_ok
             if not request.left:
                 self._add_response(request.number, "ok" if request.is_ok else "lost")
                 what = f"the write of {records_text(request.records)}"
                 outcome = "is acknowledged" if request.is_ok else "fails"
-                note = Note(self._time, f"{what} at {self._name} {outcome}")
+                note = Note(self._time, f"{what} at {self._frontend} {outcome}")
                 self.notes.setdefault(self._steps, []).append(note)
                 self._log_outcome(what, outcome, request.is_ok)
 
-    def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
+    def _add_consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
         """Record a consumer's read of a range. Only reads that report skips enter the history."""
-        client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
+        client = fact.consumer or f"new consumer {len(self.history)} at {self._frontend}"
         stream, cursor = key_text(got.range_id), got.asked
-        final = {"frontend": self._name, **({"final": True} if self._is_final else {})}
-        answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
-        for page in answers if fact.has_skips else ():
-            asked: dict[str, Any] = {"stream": stream, "from": cursor_json(cursor), **final}
+        reader_fields = {"frontend": self._frontend, **({"final": True} if self._is_final else {})}
+        answers: list[Page | None] = []  # None stands for a request that failed
+        if fact.has_skips:
+            answers += got.pages
+            if got.error:
+                answers.append(None)
+        for page in answers:
+            asked: dict[str, Any] = {"stream": stream, "from": cursor_json(cursor), **reader_fields}
             number = self._add_request(client, "consume", fact.topic, **asked)
             if page is None:
                 self._add_response(number, "fail")
                 break
-            passed, cursor = [each.offsets for each in page.skips], page.cursor
-            skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
+            skip_sizes, cursor = [each.offsets for each in page.skips], page.cursor
+            skipped = "unknown" if None in skip_sizes else sum(each or 0 for each in skip_sizes)
             read = records_json(page.records)
             position = cursor_json(cursor)
             self._add_response(number, "ok", records=read, cursor=position, skipped=skipped)
@@ -165,11 +176,12 @@ class Clients:
     def _add_positions(self, fact: facts.Set | facts.Shown) -> None:
         """Add a group's commits, or its lookups of a position, to the history."""
         for (topic, key), value in fact.values:
+            # A position's key has the form "GROUP in RANGE". Other keys are not positions.
             group, _, name = key.partition(" in ")
             if not name or (value is None and group != "g"):
                 continue
             stream = key_text(range_named(f"{name} of {topic}"))
-            about = {"group": group, "stream": stream, "frontend": self._name}
+            about = {"group": group, "stream": stream, "frontend": self._frontend}
             if isinstance(fact, facts.Set):
                 number = self._add_request(
                     group, "commit", topic, cursor=cursor_json(value), **about

@@ -2,6 +2,9 @@
 
 During measurement, the functions of the reference run with a probe in each branch. A tracer would
 see the same, but make every other function of the cluster several times slower.
+
+A clause is a numbered rule of the specification, such as ROL-3. A branch reaches the rules that its
+comment or docstring cites.
 """
 
 import ast
@@ -83,6 +86,7 @@ def probed_reference() -> tuple[list[CoveragePoint], dict[ModuleType, ProbedFile
     found: list[CoveragePoint] = []
 
     def label(file: str, lines: list[str], name: str, function: ast.FunctionDef) -> Labels:
+        """Add a function's points to `found`, and map each branch's number to its index there."""
         if "." in name or function.decorator_list:
             return {}
         points, first = points_in(function, file, lines), len(found)
@@ -128,18 +132,21 @@ class ReferenceCoverage:
         first must be a call that can change the frontend.
         """
         cited = sorted({one for branch in self.branches for one in branch.clauses})
-        self._bits = {clause: 1 << at for at, clause in enumerate(cited)}
+        self._bits = {clause: 1 << index for index, clause in enumerate(cited)}
         """Maps each clause to one bit, so that a set of clauses can be stored as an integer."""
         self._hit: set[int] = set()
+        """The indices of the branches that the current call has taken. The probes add to it."""
         self._paths: dict[frozenset[int], int] = {}
         """Maps the set of branches that a call took to the bit set of its clauses."""
         self._last: dict[str, int] = {}
+        """For each frontend, the bit set of the rules that its last changing call reached."""
         self._after_call: dict[int, int] = {}
         """Maps the set of clauses that a call reached to the clauses that following calls reached.
 
         Both sets are stored as bits of an integer.
         """
         self._after_clause = dict.fromkeys(self._bits.values(), 0)
+        """For the bit of each rule, the bit set of the rules that a following call reached."""
 
     @contextmanager
     def measuring(self) -> Iterator[None]:
@@ -165,10 +172,12 @@ class ReferenceCoverage:
         self._hit.clear()
         if (clauses := self._paths.get(path)) is None:
             self.reached |= path
-            cited = {one for at in path for one in self.branches[at].clauses}
+            cited = {one for index in path for one in self.branches[index].clauses}
             clauses = self._paths[path] = sum(map(self._bits.__getitem__, cited))
         last = self._last.get(node, 0)
-        if clauses & ~(known := self._after_call.get(last, 0)):
+        # Count the pairs only if this call reached a rule that is new after such a call.
+        known = self._after_call.get(last, 0)
+        if clauses & ~known:
             self._after_call[last] = known | clauses
             for bit in bits_in(last):
                 self.pairs += (clauses & ~self._after_clause[bit]).bit_count()
@@ -186,12 +195,12 @@ class ReferenceCoverage:
     @property
     def clauses(self) -> set[str]:
         """The clauses that were reached."""
-        return {one for at in self.reached for one in self.branches[at].clauses}
+        return {one for index in self.reached for one in self.branches[index].clauses}
 
     @property
     def missed(self) -> list[CoveragePoint]:
         """The branches that were never reached."""
-        return sorted(one for at, one in enumerate(self.branches) if at not in self.reached)
+        return sorted(one for index, one in enumerate(self.branches) if index not in self.reached)
 
     @property
     def missed_clauses(self) -> list[str]:

@@ -1,4 +1,9 @@
-"""A simulation that runs any implementations as its frontends, and records each step."""
+"""A simulation that runs any implementations as its frontends, and records each step.
+
+The model reports each change as a `Happening`, such as an applied command. These are buffered, and
+`flush_changes` turns them into the steps that a real control plane or store would log. A *member*
+is the implementation that runs a frontend.
+"""
 
 from collections.abc import Sequence
 from itertools import count
@@ -47,6 +52,10 @@ class DetailedSimulation(Simulation):
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
         """The number of log entries of each vnode (shard of the control plane)."""
         self._reads: dict[int, tuple[View, PlaneSnapshot]] = {}
+        """The snapshot behind each view that was read, by the view's `id`.
+
+        The view is kept too, so that Python does not reuse its `id`.
+        """
         self._read_numbers, self._is_in_call = count(), False
         self._installed: PlaneSnapshot | None = None
         """The read of the control plane that the latest refresh began to install."""
@@ -56,18 +65,17 @@ class DetailedSimulation(Simulation):
 
     def perform(self, task: Task) -> None:
         """Run a task, and record any batch it acknowledges. An aborted call ends the task."""
-        earlier = len(self.run.steps)
+        steps_before = len(self.run.steps)
         try:
             super().perform(task)
         except AbortedError:
             return
-        is_heard = (
-            task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > earlier
+        got_batch_answer = (
+            task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > steps_before
         )
-        if is_heard and isinstance(reply := task.given[2], Appended):
-            self.run.acknowledged.append(
-                (task.given[1].segment_id, reply.last, task.given[1].records)
-            )
+        if got_batch_answer and isinstance(reply := task.given[2], Appended):
+            batch = task.given[1]
+            self.run.acknowledged.append((batch.segment_id, reply.last, batch.records))
 
     def end_step(self) -> None:
         """Add the step's last changes of control plane and stores to the run."""
@@ -80,14 +88,16 @@ class DetailedSimulation(Simulation):
         node = self.nodes[self.name]
         read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
         node.incarnation, self._is_in_call = self.incarnation, True
-        at, steps = len(self.run.steps), self.run.steps
+        first_step, steps = len(self.run.steps), self.run.steps
         try:
             return node.call(self, call.name, front, args, functions, read)
         finally:
+            # A repair may install a changed copy of the view. Link it to the read that it came
+            # from.
             if call.name == "put_cache" and read is None:
-                steps[at:] = [
+                steps[first_step:] = [
                     each._replace(read=self._installed) if isinstance(each, CallRecord) else each
-                    for each in steps[at:]
+                    for each in steps[first_step:]
                 ]
             self._is_in_call = False
             if self.run.departure and not self.run.events_until_departure:
@@ -111,13 +121,11 @@ class DetailedSimulation(Simulation):
         The copy's Python `id` later links a call's argument to this read.
         """
         self.flush_changes(is_in_call=False)
-        own, read = (
-            replace(view),
-            PlaneSnapshot(self.time, next(self._read_numbers), self.world, {**self.indexes}),
-        )
-        self._reads[id(own)] = own, read
+        copy = replace(view)
+        read = PlaneSnapshot(self.time, next(self._read_numbers), self.world, {**self.indexes})
+        self._reads[id(copy)] = copy, read
         self.run.steps.append(read)
-        return own
+        return copy
 
     def emit(self, happening: Happening) -> None:
         """Handle a happening, and keep commands, replies and store changes for `flush_changes`."""
@@ -130,11 +138,11 @@ class DetailedSimulation(Simulation):
         if not self.happenings:
             return []
         happened, self.happenings = self.happenings, []
-        for each in happened:
-            if isinstance(each, Applied):
-                self._log_command(each)
-            elif isinstance(each, Copied):
-                self.run.steps += self._store_steps(each, is_in_call=is_in_call)
+        for change in happened:
+            if isinstance(change, Applied):
+                self._log_command(change)
+            elif isinstance(change, Copied):
+                self.run.steps += self._store_steps(change, is_in_call=is_in_call)
         return happened
 
     def _log_command(self, applied: Applied) -> None:

@@ -1,4 +1,9 @@
-"""Writes a simulated run as an event log in the format malachi-events/1."""
+"""Writes a simulated run as an event log in the format malachi-events/1.
+
+This is the log that a real cluster would have written, so `judge` can check it. It can be made as
+imperfect as a real one: with skewed clocks, with only some kinds of events, or without *stamps*
+(the states that a frontend logs before and after a call).
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterator
@@ -35,13 +40,13 @@ class Unlogged:
         self._kinds = [each for each in SETS if each not in logged]
         self._counts: Counter[tuple[object, str | None]] = Counter()
 
-    def count(self, life: object, name: str) -> None:
-        """Count an event that the log omits. `life` is its node and that node's incarnation."""
-        self._counts[life, COUNTED.get(name)] += 1
+    def count(self, process: object, name: str) -> None:
+        """Count an event that the log omits. `process` is its node and that node's incarnation."""
+        self._counts[process, COUNTED.get(name)] += 1
 
-    def field(self, life: object) -> Line:
+    def field(self, process: object) -> Line:
         """Return the `unlogged` field, which counts the calls omitted since a frontend started."""
-        counts = {each: self._counts[life, each] for each in self._kinds}
+        counts = {each: self._counts[process, each] for each in self._kinds}
         return {"unlogged": counts} if counts else {}
 
 
@@ -53,7 +58,8 @@ def event_log_lines(
     Each node's clock is off by up to `skew`, and the lines are ordered by these skewed times. The
     format has one fixed ring, so the log ends without a footer where a new vnode joins.
     """
-    names, hashing = {name for kind in kinds for name in KINDS[kind]}, run.blank.options
+    names = {name for kind in kinds for name in KINDS[kind]}
+    hashing = run.blank.options
     yield {
         "format": FORMAT,
         "kinds": [each for each in KINDS if each in kinds],
@@ -65,52 +71,52 @@ def event_log_lines(
         "segment_max_bytes": run.schedule.settings.segment_bytes,
         "placement": "phash2" if hashing.rank_fun is BLANK.options.rank_fun else "own",
     }
-    timed = [
-        (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
-        for step in run.steps[: run.steps_until_move]
-        for name, node in (event_name_and_node(step),)
-        if name in names or name in COUNTED
-    ]
+    timed = []
+    for step in run.steps[: run.steps_until_move]:
+        name, node = event_name_and_node(step)
+        if name in names or name in COUNTED:
+            clock_error = crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew
+            timed.append((step.time + clock_error, step))
     options = dict(placement_options(run))
     numbers: Counter[tuple[str, int]] = Counter()
     unlogged = Unlogged(kinds)
     for time, step in sorted(timed, key=lambda pair: pair[0]):
         name, node = event_name_and_node(step)
-        life = node, getattr(step, "incarnation", 0)
+        process = node, getattr(step, "incarnation", 0)
         if name not in names:
-            unlogged.count(life, name)
+            unlogged.count(process, name)
             continue
-        numbers[life] += 1
-        event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
+        numbers[process] += 1
+        event: Line = {"event": name, "node": node, "time": time, "n": numbers[process]}
         event |= fields_of(step)
         if isinstance(step, CallRecord) and has_stamps:
-            event |= stamp_fields(step, event) | options.get(id(step), {}) | unlogged.field(life)
-        is_own = hashing.position_fun is not BLANK.options.position_fun
-        yield with_hashes(event, hashing.position_fun) if is_own else event
+            event |= stamp_fields(step, event) | options.get(id(step), {}) | unlogged.field(process)
+        has_own_hash = hashing.position_fun is not BLANK.options.position_fun
+        yield with_hashes(event, hashing.position_fun) if has_own_hash else event
     if run.steps_until_move is None:
         yield {"footer": {"events": numbers.total()}}
 
 
 def placement_options(run: SeedRun) -> Iterator[tuple[int, Line]]:
     """Yield (`id(step)`, the field `options`) for each produce that places a new segment."""
-    given: dict[str, dict[str, Any]] = {}
+    options_by_node: dict[str, dict[str, Any]] = {}
     for step in (each for each in run.steps if isinstance(each, CallRecord)):
-        held = given.get(step.node)
+        options = options_by_node.get(step.node)
         if step.op == "open":
-            given[step.node] = dict(step.args)
-        elif held and step.op == "set_brokers" and not isinstance(step.reply, Refusal):
-            held["brokers"] = step.args["brokers"]
-        elif held and step.op == "set_broker_attributes":
-            held["broker_attributes"] = step.args["attributes"]
+            options_by_node[step.node] = dict(step.args)
+        elif options and step.op == "set_brokers" and not isinstance(step.reply, Refusal):
+            options["brokers"] = step.args["brokers"]
+        elif options and step.op == "set_broker_attributes":
+            options["broker_attributes"] = step.args["attributes"]
         elif (
-            held
+            options
             and step.op in PRODUCES
             and (
                 isinstance(step.reply, InsufficientDomains)
                 or any(isinstance(each.answer, CommandAnswer) for each in step.effects)
             )
         ):
-            yield id(step), {"options": recorded_calls.write_args(ARGUMENTS["open"], held)}
+            yield id(step), {"options": recorded_calls.write_args(ARGUMENTS["open"], options)}
 
 
 def event_name_and_node(step: Step) -> tuple[str, str]:
@@ -131,40 +137,42 @@ def fields_of(step: Step) -> Line:
         entry = {"command": command, "reply": write_reply(step.reply)}
         return {"vnode": step.vnode, "index": step.number, **entry}
     assert isinstance(step, run_types.StoreStep), "no other step is an event"
-    found: Line = {"segment": SEGMENT.encode(step.segment_id)}
+    fields: Line = {"segment": SEGMENT.encode(step.segment_id)}
     if step.name == "append":
         records = codec_for(tuple[Record, ...]).encode(step.records)
-        found |= {"count": len(step.records), "reply": write_reply(step.reply), "records": records}
+        fields |= {"count": len(step.records), "reply": write_reply(step.reply), "records": records}
     elif step.log and step.name == "fence":
-        found["reply"] = write_reply(step.log.latch)
+        fields["reply"] = write_reply(step.log.latch)
     elif step.log and step.name == "copy":
-        found["end"] = step.log.end
-    return found
+        fields["end"] = step.log.end
+    return fields
 
 
 def fields_of_call(step: CallRecord) -> Line:
     """Return the fields of a call's event, apart from the states before and after."""
     args = recorded_calls.write_args(ARGUMENTS[step.op], step.args)
-    found: Line = {"incarnation": step.incarnation, "args": args, "reply": encode_reply(step)}
+    fields: Line = {"incarnation": step.incarnation, "args": args, "reply": encode_reply(step)}
     if step.read is not None:
-        found["index"] = step.read.indexes
+        fields["index"] = step.read.indexes
     if step.effects or CALLS[step.op].effects:
-        found["effects"] = [encode_effect(each) for each in step.effects]
+        fields["effects"] = [encode_effect(each) for each in step.effects]
     is_placing = step.effects or isinstance(step.reply, InsufficientDomains)
     if "policy" in CALLS[step.op].effects and step.before and is_placing:
         views = [step.before.view, *(each.view for each in step.effects if each.view)]
-        found["effects"] += [
+        fields["effects"] += [
             {"kind": "policy", "request": each, "reply": POLICY.encode(POLICIES.get(each))}
             for each in policies_named(step.args["topic"], views)
         ]
-    return found
+    return fields
 
 
-def encode_effect(one: run_types.Exchanged) -> Line:
+def encode_effect(exchange: run_types.Exchanged) -> Line:
     """Encode an effect and its answer for an event log."""
-    reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
-    term: Line = recorded_calls.write_effect(environment.KINDS[type(one.effect)], one.effect, reply)
-    return term if one.entry is None else term | {"index": one.entry}
+    reply = exchange.answer.reply if isinstance(exchange.answer, CommandAnswer) else exchange.answer
+    term: Line = recorded_calls.write_effect(
+        environment.KINDS[type(exchange.effect)], exchange.effect, reply
+    )
+    return term if exchange.entry is None else term | {"index": exchange.entry}
 
 
 def stamp_fields(step: CallRecord, event: Line) -> Line:

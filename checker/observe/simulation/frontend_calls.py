@@ -1,4 +1,10 @@
-"""Sends each frontend call of the simulated cluster to its implementation, and judges it."""
+"""Sends each frontend call of the simulated cluster to its implementation, and judges it.
+
+The implementation (a `Member`) makes the call, and `ClusterEffects` carries out its commands,
+appends and reads. The reference then replays the call with the same answers. The specification
+leaves some choices open, so a frontend that hides its state may be in one of several states. A call
+is a *mismatch* if it fits none of them.
+"""
 
 from dataclasses import dataclass, field
 from typing import Any, Protocol
@@ -71,6 +77,7 @@ class SimulatedFrontend:
     member: Member
     incarnation: int = 0
     planned: frozenset[RangeId] = frozenset()
+    """The ranges whose offset counter may come from planned batches alone."""
     shown: Frontend | None = None
     """The frontend's state, if the implementation reports all of it."""
     allowed: list[Frontend] = field(default_factory=list)
@@ -97,42 +104,49 @@ class SimulatedFrontend:
         if "view" in args and member.takes_logs:
             args, log = args_and_view_log(args, read, host.world)
         if front is not self.given and self.shown is self.given is not None:
-            self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
+            # The cluster changed the frontend between two calls, so go on from that state.
+            self.shown = front
+            self.allowed = [front] if self.allowed else []
         if host.happenings:
             host.flush_changes(is_in_call=False)
-        is_followed = front is self.shown and (not self.allowed or self.allowed[0] is front)
-        if is_followed and op not in member.own and op != "open":
+        is_state_known = front is self.shown and (not self.allowed or self.allowed[0] is front)
+        if is_state_known and op not in member.own and op != "open":
             return self._call_reference(host, op, args, functions, read)
-        at = len(run.steps)
+        step_index = len(run.steps)
         effects = ClusterEffects(host, front.view, functions, is_remote=not member.is_local)
         before = run.blank if op == "open" else self.shown
-        made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
-        is_crashed = isinstance(made.reply, Crashed)
-        self.shown = before if is_crashed else made.front
-        called = CallRecord(
-            *(host.time, self.name, self.incarnation, op, args, effects.made),
-            *(made.reply, before, self.shown, read),
+        output = member.call(
+            self.name, op, run.blank if op == "open" else front, args, effects, log
         )
-        run.steps.insert(at, called)
+        is_crashed = isinstance(output.reply, Crashed)
+        self.shown = before if is_crashed else output.front
+        record = CallRecord(
+            *(host.time, self.name, self.incarnation, op, args, effects.made),
+            *(output.reply, before, self.shown, read),
+        )
+        # The call goes before the steps that its effects have added meanwhile.
+        run.steps.insert(step_index, record)
         run.calls += 1
-        allowed = self.allowed
-        if found := self._judge(run, called, made, effects.authorities):
+        allowed_before = self.allowed
+        if mismatch := self._judge(run, record, output, effects.authorities):
             key = (
                 (op, CRASH)
                 if is_crashed
-                else known_failure_key(op, found, run.schedule.shape.known)
+                else known_failure_key(op, mismatch, run.schedule.shape.known)
             )
             if key in run.schedule.shape.known:
                 run.known.add(key)
-                self._resume_judging(run, op, allowed, made)
+                self._resume_judging(run, op, allowed_before, output)
             else:
-                run.departure = run_types.RunMismatch(at, self.name, op, found)
-        elif member.own and allowed and self.allowed:
-            self.planned = planned_ranges(op, args, allowed[0], self.allowed[0], self.planned)
+                run.departure = run_types.RunMismatch(step_index, self.name, op, mismatch)
+        elif member.own and allowed_before and self.allowed:
+            self.planned = planned_ranges(
+                op, args, allowed_before[0], self.allowed[0], self.planned
+            )
         if is_crashed:
-            raise self._record_crash(run, op, made.reply)
-        self.given = self._frontend_after(host, op, front, args, made)
-        return self.given, made.reply
+            raise self._record_crash(run, op, output.reply)
+        self.given = self._frontend_after(host, op, front, args, output)
+        return self.given, output.reply
 
     def _abort_if_unsupported(self, run: run_types.SeedRun, op: str, args: Arguments) -> None:
         """Raise AbortedError if the implementation lacks a call, or cannot be sent its command."""
@@ -150,14 +164,14 @@ class SimulatedFrontend:
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = ClusterEffects(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
-        at = len(run.steps)
+        step_index = len(run.steps)
         reply, after, _ = self.member.call(self.name, op, before, args, effects, None)
         assert after is not None, "the reference shows its state"
         name, made = self.name, effects.made
-        called = CallRecord(
+        record = CallRecord(
             host.time, name, self.incarnation, op, args, made, reply, before, after, read
         )
-        run.steps.insert(at, called)
+        run.steps.insert(step_index, record)
         run.calls += 1
         if type(reply) is Crashed:  # on a state that a defective call has left
             raise self._record_crash(run, op, reply)
@@ -169,19 +183,22 @@ class SimulatedFrontend:
         return after, reply
 
     def _resume_judging(
-        self, run: run_types.SeedRun, op: str, before: list[Frontend], made: CallOutput
+        self, run: run_types.SeedRun, op: str, before: list[Frontend], output: CallOutput
     ) -> None:
         """Let judging go on after a known failure, or note in the run why it cannot."""
-        if CALLS[op].is_query or isinstance(made.reply, Crashed):
+        if CALLS[op].is_query or isinstance(output.reply, Crashed):
             self.allowed = before
-        elif made.front is not None and self.member.is_local:
-            self.allowed = [made.front]
-        elif made.front is not None and before:
-            shown = frontend_in_state(before[0], state_of(made.front))
+        elif output.front is not None and self.member.is_local:
+            self.allowed = [output.front]
+        elif output.front is not None and before:
+            # An adapter does not report which of its new offset counters are guesses.
+            shown = frontend_in_state(before[0], state_of(output.front))
             self.allowed = logged_calls.variants_with_guesses(
                 shown, {*shown.offsets} - {*before[0].offsets}
             )
-            self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
+            self.allowed = [
+                replace(each, guessed=each.guessed | shown.guessed) for each in self.allowed
+            ]
         else:
             run.unjudged.add(
                 f"{self.name} does not show its state, so a known failure ends its run"
@@ -194,7 +211,7 @@ class SimulatedFrontend:
         return AbortedError()
 
     def _frontend_after(
-        self, host: Host, op: str, front: Frontend, args: Arguments, made: CallOutput
+        self, host: Host, op: str, front: Frontend, args: Arguments, output: CallOutput
     ) -> Frontend:
         """Return the `Frontend` with which the simulated cluster goes on after a call.
 
@@ -202,33 +219,38 @@ class SimulatedFrontend:
         """
         if CALLS[op].is_query:
             return front
-        if made.front is not None and self.member.is_local:
-            return made.front
+        if output.front is not None and self.member.is_local:
+            return output.front
         options = front.options
         if op in OF_OPTIONS:
             options = CALLS[op].run(front, args, Callbacks({}))[0].options
-        if made.front is not None:
-            return replace(made.front, options=options)
+        if output.front is not None:
+            return replace(output.front, options=options)
         if len({each.view for each in self.allowed}) == 1:
             return self.allowed[0]
-        asked = ClusterEffects(host, front.view, Callbacks({}))
-        listed = self.member.call(self.name, "metadata", front, {}, asked, None).reply
-        if isinstance(listed, Crashed):
+        effects = ClusterEffects(host, front.view, Callbacks({}))
+        metadata = self.member.call(self.name, "metadata", front, {}, effects, None).reply
+        if isinstance(metadata, Crashed):
             return front
-        return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: listed})))
+        return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: metadata})))
 
     def _judge(
-        self, run: run_types.SeedRun, called: CallRecord, made: CallOutput, authorities: list[View]
+        self,
+        run: run_types.SeedRun,
+        record: CallRecord,
+        output: CallOutput,
+        authorities: list[View],
     ) -> Mismatch | None:
         """Judge a call, update the frontend's allowed states, and return any mismatch."""
-        op, comparison, mode = called.op, self.member.comparison, run.begun.mode
-        fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
+        op, comparison, mode = record.op, self.member.comparison, run.begun.mode
+        fronts = [run.blank] if op == "open" else self.allowed
+        self.allowed = []
         if not fronts or run.departure:
             return None
-        if op not in self.member.own and made.front and fronts[0] is called.before:
-            self.allowed = [made.front]  # the reference itself has made the call
+        if op not in self.member.own and output.front and fronts[0] is record.before:
+            self.allowed = [output.front]  # the reference itself has made the call
             return None
-        state = made.state or (made.front and comparison.visible_state(made.front))
+        state = output.state or (output.front and comparison.visible_state(output.front))
 
         def check_state(front: Frontend) -> Mismatch | None:
             """Return the first difference between an allowed state and the reported one."""
@@ -239,20 +261,21 @@ class SimulatedFrontend:
                 return Mismatch(path, format_truncated(allowed), format_truncated(shown), clause)
             return None
 
-        effects = [(each.effect, each.answer) for each in called.effects]
-        reply = encode_reply(called)
-        seen = LoggedCall(op, called.args, effects, reply, mode, POLICIES, self.planned)
-        seen.authorities = authorities
+        effects = [(each.effect, each.answer) for each in record.effects]
+        reply = encode_reply(record)
+        logged = LoggedCall(op, record.args, effects, reply, mode, POLICIES, self.planned)
+        logged.authorities = authorities
 
         def judge_with(repairs: Repairs) -> list[Frontend] | Mismatch:
             """Judge the call as that of a frontend with these repairs."""
-            seen.repairs = repairs
+            logged.repairs = repairs
             return logged_calls.judge_call(
-                fronts, seen, check_state if state else None, is_whole=bool(made.front)
+                fronts, logged, check_state if state else None, is_whole=bool(output.front)
             )
 
         outcome = judge_with(self.member.repairs)
         if isinstance(outcome, Mismatch):
+            # If the call would be right without one repair, cite that repair's rule.
             repair = missing_repair(
                 self.member.repairs, op, lambda fewer: isinstance(judge_with(fewer), list)
             )
@@ -260,8 +283,8 @@ class SimulatedFrontend:
         if len(outcome) > STATES:
             run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
         else:
-            is_shown = made.front is not None and made.front in outcome
-            self.allowed = [made.front] if made.front and is_shown else outcome
+            is_shown = output.front is not None and output.front in outcome
+            self.allowed = [output.front] if output.front and is_shown else outcome
         return None
 
 
@@ -276,13 +299,15 @@ def args_and_view_log(
     """
     world = now if read is None else read.world
     view, log = empty_unread_vnodes(world.authority, world.as_log, args.get("unreachable", ()))
-    return {**args, "view": view} if read is None else args, log
+    if read is None:
+        args = {**args, "view": view}
+    return args, log
 
 
-def encode_reply(called: CallRecord) -> Any:  # noqa: ANN401 # a term
+def encode_reply(record: CallRecord) -> Any:  # noqa: ANN401 # a term
     """Encode a call's reply, or its crash, as JSON for an event log."""
-    reply = called.reply
-    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_json(called.op, reply)
+    reply = record.reply
+    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_json(record.op, reply)
 
 
 class NoEffects(PredictionEffects):
@@ -312,7 +337,7 @@ class ClusterEffects(PredictionEffects):
 
         An append or a read times out if the current action supplies no function for it.
         """
-        host, made = self._host, Exchanged(effect, TIMEOUT, False)
+        host, exchange = self._host, Exchanged(effect, TIMEOUT, False)
         if isinstance(effect, environment.CommandEffect):
             # An adapter does not send its view along.
             view, reply = host.tell(self._view if view is BLANK.view else view, effect.command)
@@ -323,25 +348,25 @@ class ClusterEffects(PredictionEffects):
             vnode = None if topic is None else vnodes.route(host.world.authority, topic)
             answer = environment.CommandAnswer(reply, self._view_change(replied))
             self.authorities.append(host.world.authority)
-            is_brought = replied.is_answered and host.rules.bring is not view_with_own_command
-            came = replied.came if is_brought else None
-            made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
+            brings_view = replied.is_answered and host.rules.bring is not view_with_own_command
+            new_view = replied.came if brings_view else None
+            exchange = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=new_view)
         elif isinstance(effect, environment.ReplicateEffect) and self._functions.has_callback(kind):
             got = self._functions.replicate(dispatch_of(effect))
             stored = [
                 each for each in host.flush_changes(is_in_call=True) if isinstance(each, Copied)
             ]
             is_done = bool(stored) and not isinstance(stored[0].reply, Sealed)
-            made = Exchanged(
+            exchange = Exchanged(
                 effect, got, is_done, None, stored[0].reached if stored else frozenset()
             )
         elif isinstance(effect, environment.ReadEffect) and self._functions.has_callback(kind):
             got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
-            made = Exchanged(effect, got)
-        self.made.append(made)
+            exchange = Exchanged(effect, got)
+        self.made.append(exchange)
         self.world = host.world
-        self.exchanges.append(environment.RoundTrip(effect, made.answer, self.world))
-        return environment.Performed(self.world, made.answer, view)
+        self.exchanges.append(environment.RoundTrip(effect, exchange.answer, self.world))
+        return environment.Performed(self.world, exchange.answer, view)
 
     def _view_change(self, replied: Replied) -> environment.Coming:
         """Return what a command's reply does to the caller's view: keep, apply or replace.

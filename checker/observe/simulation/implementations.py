@@ -1,4 +1,9 @@
-"""The implementations that can run a cluster's frontends: in this process, or via an adapter."""
+"""The implementations that can run a cluster's frontends: in this process, or via an adapter.
+
+Each is a `Member` of the simulated cluster. An *adapter* is the user's program that passes our
+calls on to their frontend. During a call it sends us the frontend's commands, appends and reads,
+and the simulation answers them. At level L3 it also reports the frontend's state.
+"""
 
 from collections.abc import Collection, Mapping
 from functools import cache
@@ -93,7 +98,7 @@ class LocalMember:
 
     def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
         plain = operations_of(add_repairs(RAFT, repairs))
-        self._faulty, self._names = faulty, repairs
+        self._faulty, self._repair_names = faulty, repairs
         self._operations = plain if faulty is None else with_repairs(faulty.operations(), repairs)
         self.repairs = Repairs(OF_PLANE.intersection(repairs), OF_FRONTENDS.intersection(repairs))
         self.name = "reference" if faulty is None else faulty.name
@@ -128,7 +133,7 @@ class LocalMember:
     def bench(self) -> Bench:
         """Return a `Bench`, which plays conformance scenarios against these functions."""
         operations = OPERATIONS if self._faulty is None else self._faulty.operations()
-        adapter = reference_adapter(operations, repairs=self._names)
+        adapter = reference_adapter(operations, repairs=self._repair_names)
         return Bench(lambda: InProcess(adapter), Limits())
 
 
@@ -142,17 +147,18 @@ class AdapterMember:
         welcome = bench.welcome()
         found = bench.detect_repairs(welcome.level).repairs
         self.repairs = Repairs(found, OF_FRONTENDS.intersection(repairs))
-        self._bench, self._number = bench, 0
-        self._can, self._is_shown = welcome.capabilities, welcome.level == "L3"
+        self._bench, self._message_id = bench, 0
+        self._capabilities, self._reports_state = welcome.capabilities, welcome.level == "L3"
         self.name = welcome.implementation
         self.ops: Collection[str] = welcome.ops
         self.own: Collection[str] = OPERATIONS
-        self.comparison = StateComparison(self._can)
-        self.takes_logs, self.is_local = self._can.view == "log", False
+        self.comparison = StateComparison(self._capabilities)
+        self.takes_logs, self.is_local = self._capabilities.view == "log", False
+        # With `oracle`, the implementation has its own hash functions, and we ask it for results.
         hashing: dict[str, Any] = {}
-        if self._can.position == "oracle":
+        if self._capabilities.position == "oracle":
             hashing["position_fun"] = cache(self._ask_position)
-        if self._can.placement == "oracle":
+        if self._capabilities.placement == "oracle":
             ranking = cache(self._ranking)
             hashing["rank_fun"] = lambda segment_id, broker: -ranking(segment_id).index(broker)
         self.blank = replace(BLANK, options=replace(BLANK.options, **hashing)) if hashing else BLANK
@@ -176,23 +182,24 @@ class AdapterMember:
     ) -> CallOutput:
         """Send a call to the adapter, serve its requests, and read its reply and its state."""
         del front
-        operation, show = OPERATIONS[op], self._is_shown and self._can.show
-        told = operation.encode(args if log is None else {**args, "view": log})
-        call = messages.call_message(0, node, op, told, effects.now or 0, show=show)
-        got = self._exchange(call, {"reply", "crash"}, effects)
-        if got["type"] == "crash":
-            said = f"{got.get('kind')}: {got.get('message')}"
+        operation, show = OPERATIONS[op], self._reports_state and self._capabilities.show
+        encoded_args = operation.encode(args if log is None else {**args, "view": log})
+        call = messages.call_message(0, node, op, encoded_args, effects.now or 0, show=show)
+        response = self._exchange(call, {"reply", "crash"}, effects)
+        if response["type"] == "crash":
+            said = f"{response.get('kind')}: {response.get('message')}"
             return CallOutput(Crashed(" ".join(said.split())[:200]), None)
         try:
-            reply = operation.settle(operation.reply.decode(field(got, "value", op), "reply"))
-            if not self._is_shown:
+            reply = operation.settle(operation.reply.decode(field(response, "value", op), "reply"))
+            if not self._reports_state:
                 return CallOutput(reply, None)
             if not show:
-                got = self._exchange(messages.snapshot_message(0, node), {"state"})
-            state = self.comparison.decode_state(field(got, "state" if show else "value", op))
+                response = self._exchange(messages.snapshot_message(0, node), {"state"})
+            state = self.comparison.decode_state(field(response, "state" if show else "value", op))
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
-        if self._can.opaque - {"opened_at"}:
+        # If the adapter hides a field that matters, no whole `Frontend` can be built.
+        if self._capabilities.opaque - {"opened_at"}:
             return CallOutput(reply, None, state)
         view = replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: state.view}))
         parts = {name: getattr(state, name) for name in PARTS} | {"view": view}
@@ -202,17 +209,17 @@ class AdapterMember:
         self, message: Message, due: Collection[str], effects: Environment | None = None
     ) -> Message:
         """Send a message, serve the adapter's requests, and return its reply of a type in `due`."""
-        self._number += 1
+        self._message_id += 1
         answer = None if effects is None else lambda asked: self._answer(effects, asked)
         try:
-            got = self._bench.channel().exchange(message | {"id": self._number}, answer)
-            check_message_id({"id": got.get("id")}, self._number)
-            kind = messages.type_of(got)
+            response = self._bench.channel().exchange(message | {"id": self._message_id}, answer)
+            check_message_id({"id": response.get("id")}, self._message_id)
+            kind = messages.type_of(response)
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
         if kind not in due:
             raise ChannelError("error/protocol", f"said {kind[:60]} where {max(due)} is expected")
-        return got
+        return response
 
     def _answer(self, effects: Environment, message: Message) -> Message:
         """Execute a request of the adapter, and return the message that answers it."""
@@ -220,12 +227,16 @@ class AdapterMember:
             return messages.answer_fetch(message, effects.world, is_logged=self.takes_logs)
         kind, effect = messages.read_effect(message)
         if isinstance(effect, environment.PolicyEffect):
-            got: object = effects.policy(effect.name)
+            answer: object = effects.policy(effect.name)
         else:
-            got = effects.carry_out(kind, effect, BLANK.view).answer
-        if self.takes_logs and isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
-            got = CommandAnswer(got.reply, Installed(effects.world.as_log))
-        return messages.answer_message(message["id"], environment.ANSWERS[kind].encode(got))
+            answer = effects.carry_out(kind, effect, BLANK.view).answer
+        if (
+            self.takes_logs
+            and isinstance(answer, CommandAnswer)
+            and isinstance(answer.view, Installed)
+        ):
+            answer = CommandAnswer(answer.reply, Installed(effects.world.as_log))
+        return messages.answer_message(message["id"], environment.ANSWERS[kind].encode(answer))
 
     def _ask_hashing(self, name: str, args: Mapping[str, Term]) -> Term:
         """Call the adapter's `position` or `rank` function, and return the reply's value."""

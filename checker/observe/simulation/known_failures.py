@@ -41,9 +41,10 @@ def known_failure_key(
 
 def known_mismatches(entries: Iterable[KnownFailure], today: date) -> frozenset[tuple[str, str]]:
     """Return the call and the differing field of each unexpired entry with a `fail/` outcome."""
-    found = set()
-    for each in entries:
-        outcome, op, path, *_ = (*each.signature.split(), "", "")
-        if outcome.startswith("fail/") and today <= each.until:
-            found.add((op, CRASH if outcome == "fail/crash" else short_path(path or outcome)))
-    return frozenset(found)
+    keys = set()
+    for entry in entries:
+        # A signature is "OUTCOME CALL PATH", and the last two may be absent.
+        outcome, op, path, *_ = (*entry.signature.split(), "", "")
+        if outcome.startswith("fail/") and today <= entry.until:
+            keys.add((op, CRASH if outcome == "fail/crash" else short_path(path or outcome)))
+    return frozenset(keys)

@@ -46,9 +46,11 @@ def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientH
                 text = (
                     f"event {number}, {event.call} of {who}, violates this: {in_words(invariant)}"
                 )
-                at_once = () if findings else run.triggered.get(number - 1, ())
+                triggered_now = () if findings else run.triggered.get(number - 1, ())
                 holes = tuple(
-                    it.name for it in CAUSES if it.name in at_once or it.variants.keys() & findings
+                    bug.name
+                    for bug in CAUSES
+                    if bug.name in triggered_now or bug.variants.keys() & findings
                 )
                 yield ClientHarm(name, clause_cited(invariant), text + known, name, holes)
             before = after

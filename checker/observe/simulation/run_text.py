@@ -1,4 +1,7 @@
-"""Describes a run as readable text, leaving out the calls that changed nothing."""
+"""Describes a run as readable text, leaving out the calls that changed nothing.
+
+A run ends with an *audit*: the faults stop, and every frontend must take writes and serve reads.
+"""
 
 from collections.abc import Iterator
 
@@ -16,7 +19,9 @@ from malachi_model.checker.support.wording import in_brief
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Refusal
 
-UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"})
+HIDDEN_ARGUMENTS = frozenset(
+    {"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"}
+)
 """The call arguments that are not shown when a run is printed."""
 
 
@@ -25,24 +30,26 @@ def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]
 
     The audit is included only if harm was found, and then only its writes and distinct reads.
     """
-    wrong = -1 if run.departure is None else run.departure.step
-    is_calm, pages, notes = False, set(), Clients(run).notes
-    for at, step in enumerate(run.steps if is_whole else run.steps[: wrong + 1]):
-        if not is_calm or at <= wrong:
-            yield from (f"{each.time:>5} ms  {each.text}" for each in notes.get(at, ()))
-        if at == wrong and isinstance(step, run_types.CallRecord):
+    mismatch_index = -1 if run.departure is None else run.departure.step
+    is_in_audit, printed_pages, notes = False, set(), Clients(run).notes
+    for index, step in enumerate(run.steps if is_whole else run.steps[: mismatch_index + 1]):
+        if not is_in_audit or index <= mismatch_index:
+            yield from (f"{each.time:>5} ms  {each.text}" for each in notes.get(index, ()))
+        if index == mismatch_index and isinstance(step, run_types.CallRecord):
             yield f"{step.time:>5} ms  {call_in_words(step)}  <- not allowed"
             continue
-        said = step_in_words(step) if step.time else ""
-        if is_calm and at > wrong:
+        # The steps at time 0 only set up the cluster.
+        text = step_in_words(step) if step.time else ""
+        if is_in_audit and index > mismatch_index:
             if not run.reported:
                 return
-            page = said.partition(" ")[2] if getattr(step, "op", "") == "read_consume" else None
-            said = said if is_write(step) or (page and page not in pages) else ""
-            pages.add(page)
-        is_calm |= said == CALM
-        if said:
-            yield f"{step.time:>5} ms  {said}"
+            # Drop the frontend's name, so that the same page is printed only once.
+            page = text.partition(" ")[2] if getattr(step, "op", "") == "read_consume" else None
+            text = text if is_write(step) or (page and page not in printed_pages) else ""
+            printed_pages.add(page)
+        is_in_audit |= text == CALM
+        if text:
+            yield f"{step.time:>5} ms  {text}"
 
 
 def is_write(step: run_types.Step) -> bool:
@@ -68,10 +75,10 @@ def step_in_words(step: run_types.Step) -> str:
         unread = "".join(f", without {each}" for each in step.args["unreachable"])
         return f"{step.node} installs the view that it read at {step.read.time} ms{unread}"
     kind = KIND_OF.get(step.op)
-    is_told = kind in {"read", "produce", "seal"} or step.op.startswith(("set_", "committed_"))
-    is_told |= step.after is None and kind == "recover"
-    is_told |= bool(step.effects or step.args.get("commands") or any(changes_in_words(step)))
-    return call_in_words(step) if is_told else ""
+    is_printed = kind in {"read", "produce", "seal"} or step.op.startswith(("set_", "committed_"))
+    is_printed |= step.after is None and kind == "recover"
+    is_printed |= bool(step.effects or step.args.get("commands") or any(changes_in_words(step)))
+    return call_in_words(step) if is_printed else ""
 
 
 def store_step_in_words(step: run_types.StoreStep) -> str:
@@ -91,17 +98,17 @@ def store_step_in_words(step: run_types.StoreStep) -> str:
 
 def call_in_words(step: run_types.CallRecord) -> str:
     """Describe a call, its reply and its changes to the frontend in one line."""
-    left_out = UNTOLD | {"range"} if "segment" in step.args else UNTOLD
+    left_out = HIDDEN_ARGUMENTS | {"range"} if "segment" in step.args else HIDDEN_ARGUMENTS
     args = ", ".join(
         f"{name} {each}" if isinstance(each, int) else brief(each)
         for name, each in step.args.items()
         if name not in left_out
     )
-    said = phrases.reply_in_words(step.reply, records_text)
-    if said is None:
-        said = in_brief(encode_reply(step), 120)
+    text = phrases.reply_in_words(step.reply, records_text)
+    if text is None:
+        text = in_brief(encode_reply(step), 120)
     return "; ".join(
-        [f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes_in_words(step)]
+        [f"{step.node} {step.op}({args})" + (text and f": {text}"), *changes_in_words(step)]
     )
 
 
@@ -109,19 +116,22 @@ def changes_in_words(step: run_types.CallRecord) -> Iterator[str]:
     """Yield a phrase for each range whose counter, head, roll, fence or recovery a call changed."""
     if step.before is None or step.after is None or step.op == "open":
         return
-    for one in sorted({*step.after.offsets, *step.after.sequences}):
+    for range_id in sorted({*step.after.offsets, *step.after.sequences}):
         parts = zip(
-            FIELDS, local_fields(step.before, one), local_fields(step.after, one), strict=True
+            FIELDS,
+            local_fields(step.before, range_id),
+            local_fields(step.after, range_id),
+            strict=True,
         )
-        said = [
+        changes = [
             f"{name} {brief(new)}"
             for name, old, new in parts
             if name != "sequence" and brief(old) != brief(new)
         ]
-        if said:
-            yield f"{key_text(one)} now has {', '.join(said)}"
+        if changes:
+            yield f"{key_text(range_id)} now has {', '.join(changes)}"
 
 
-def brief(one: object) -> str:
+def brief(value: object) -> str:
     """Format a value briefly for the printed run."""
-    return phrases.format_for_report(one, records_text)
+    return phrases.format_for_report(value, records_text)

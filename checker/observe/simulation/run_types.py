@@ -153,7 +153,9 @@ class SeedRun:
 
     schedule: Schedule
     begun: Backend
+    """The control plane and the stores at the start of the run."""
     blank: Frontend
+    """An empty frontend with the hash functions that the run uses."""
     steps: list[Step] = field(default_factory=list)
     """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
     events: list[Happened] = field(default_factory=list)

@@ -1,4 +1,9 @@
-"""Saves a run as a case file, which can be replayed without the seed and in later releases."""
+"""Saves a run as a case file, which can be replayed without the seed and in later releases.
+
+A seed gives the same run only within one release, so a case lists the calls themselves. For a
+mismatch, it has the calls of the one frontend that is to blame. For a bug of the protocol, it has
+those of all frontends.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -35,8 +40,8 @@ def _case_of_steps(
     """Convert the `played` steps to a case, stopping at the first that it cannot express."""
     world, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
-    is_bound = any(each.event.call == "bind_topic_policy" for each in run.events)
-    plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if is_bound else {})
+    uses_policies = any(each.event.call == "bind_topic_policy" for each in run.events)
+    plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if uses_policies else {})
     transcript = Transcript(heading.name, plane, has_replicas=has_replicas, is_exact=True)
     with suppress(MalformedError):  # an implementation went its own way where it is free to
         transcript.add_run(RunStep((), world.authority), [*played])
@@ -83,7 +88,9 @@ def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
     if not isinstance(event, Event):
         yield event._replace(frontend="")
     elif event.frontend == node:
-        yield from () if event.call in CALLS and CALLS[event.call].is_query else (event,)
+        is_query = event.call in CALLS and CALLS[event.call].is_query
+        if not is_query:
+            yield event
     else:
         for command, reply in commands_in(event):
             if reply == APPLIED or not is_unanswered(reply):

@@ -2,6 +2,10 @@
 
 Each action draws its script line and the faults of its messages from its own seed. Removing one
 action does not change the draws of the others, so a schedule can be shrunk and mutated.
+
+An *act* is something that can happen in the cluster, such as a produce or a restart. An *action* is
+one occurrence of it, such as "at 40 ms, the second frontend restarts". `Dice` is a seeded random
+generator.
 """
 
 import re
@@ -130,6 +134,7 @@ def draw_actions(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Act
     and some actions are much more frequent than others.
     """
     faults = {each for each in FAULTS if dice.flip(2 / 3) and each in shape.faults}
+    # A pool to draw from, in which each kind of act appears in proportion to its frequency.
     names: list[str] = []
     for kind in kinds_of_acts():
         factor = dice.pick((2, 2, 4) if kind == "produce" else (0, 2, 2, 6))

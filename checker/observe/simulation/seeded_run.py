@@ -1,4 +1,8 @@
-"""Plays one simulated run: the scheduled actions, and then the audit."""
+"""Plays one simulated run: the scheduled actions, and then the audit.
+
+The audit stops all faults, and then writes and reads through every frontend. That brings lost
+records and blocked ranges to light.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

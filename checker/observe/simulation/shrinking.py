@@ -30,6 +30,7 @@ class ScheduleShrinker:
                 before = self.smallest
                 while any(map(self._keep_if_failing, simpler_settings(self.smallest))):
                     pass
+                # Remove ever shorter runs of actions, as in delta debugging.
                 size = max(1, min(size // 2, len(self.smallest.actions) // 2))
                 Shrinker(self.smallest.actions, self._try_actions).remove_stretches(size)
                 if size == 1 and len(self.smallest.actions) == len(before.actions):
@@ -47,6 +48,7 @@ class ScheduleShrinker:
         return self.smallest is schedule
 
     def _try_actions(self, actions: tuple[Action, ...]) -> tuple[Action, ...] | None:
+        """Return these actions if the schedule still fails with only them, and otherwise None."""
         is_kept = actions and self._keep_if_failing(replace(self.smallest, actions=actions))
         return actions if is_kept else None
 
@@ -67,9 +69,9 @@ def simpler_settings(schedule: Schedule) -> Iterator[Schedule]:
 
 def with_fewer_faults(schedule: Schedule, at: int) -> Iterator[Schedule]:
     """Yield variants of a schedule in which the action with the index `at` has fewer faults."""
-    actions, one = schedule.actions, schedule.actions[at]
-    fewer = (one._replace(faults=one.faults - {each}) for each in sorted(one.faults))
-    for each in (_without_faults(one), *fewer):
+    actions, action = schedule.actions, schedule.actions[at]
+    fewer = (action._replace(faults=action.faults - {each}) for each in sorted(action.faults))
+    for each in (_without_faults(action), *fewer):
         yield replace(schedule, actions=(*actions[:at], each, *actions[at + 1 :]))
 
 

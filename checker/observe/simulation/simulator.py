@@ -1,4 +1,12 @@
-"""Runs the cluster in simulated time, with random message delays and random faults."""
+"""Runs the cluster in simulated time, with random message delays and random faults.
+
+This is a discrete-event simulation. A scheduled *action*, such as a produce at f1, becomes a script
+line, and that runs as a `Task`. Each message that the task sends is another task, queued with a
+random delay. So a fence can overtake the batch that was sent before it.
+
+A task reports *facts*, such as "these records were acknowledged". The guarantees to clients are
+checked on them after each step.
+"""
 
 import heapq
 import re
@@ -58,7 +66,7 @@ from malachi_model.spec.vocabulary import ByteSize, Millis, SegmentId
 
 WINDOW = Millis(60)
 """How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
-RINGS = 6
+TIMER_RETRIES = 6
 """How many times a timer retries a produce that waits for a fence.
 
 After that, the produce is retried only when the cluster settles.
@@ -181,9 +189,13 @@ class Simulation(Traced):
         self._dice, self._coverage = Dice(0), coverage
         """The dice of the action that the current step belongs to."""
         self._used = Used((0,) * len(setup.frontends))
+        """Counts the record names and commit positions used so far, so that new ones are unique."""
         self._queue: list[QueueEntry] = []
-        self._numbers, self._timers = count(), set[str]()
+        self._numbers = count()
+        self._timers: set[str] = set()
+        """The frontends whose retry timer is running."""
         self._waited: Counter[str] = Counter()
+        """For each costly check, the credit that its refused requests have saved up."""
 
     def close_down(self) -> None:
         """Store the run's final counts, and break reference cycles to free its memory at once."""
@@ -207,6 +219,7 @@ class Simulation(Traced):
         if is_defensive and self._dice.flip(0.5):
             self._refresh_without_replicas(action.frontend, now)
         elif lines := [each for each in offered if not LEFT_OUT.search(each)]:
+            # In an offered line, "F" stands for the frontend that acts.
             line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
             task = parse_task(line, is_atomic=False)
             self._used = self._used.after(task, self.setup.frontends)
@@ -218,13 +231,15 @@ class Simulation(Traced):
         It picks only a segment whose copies are complete, so that listing them again is safe.
         """
         name, other = self.setup.frontends[frontend], self.setup.frontends[frontend - 1]
-        whole = [
-            (f"{other} tries to move {segment_name(each)} to", " ".join(one.replica_set))
-            for each, one in (*now.sealed, *now.heads)
-            for ends in [{broker: log.end for broker, log in now.copies(each).items()}]
-            if min((ends.get(it, 0) for it in one.replica_set), default=-1) >= (edge_of(one) or 0)
-        ]
-        for move, replicas in [self._dice.pick(whole)] if whole else ():
+        candidates = []
+        for segment_id, segment in (*now.sealed, *now.heads):
+            ends = {broker: log.end for broker, log in now.copies(segment_id).items()}
+            shortest = min((ends.get(broker, 0) for broker in segment.replica_set), default=-1)
+            if shortest >= (edge_of(segment) or 0):
+                move = f"{other} tries to move {segment_name(segment_id)} to"
+                candidates.append((move, " ".join(segment.replica_set)))
+        if candidates:
+            move, replicas = self._dice.pick(candidates)
             self.run_lines(f"{move} nobody", f"{name} refreshes", f"{move} {replicas}")
 
     def _may_begin(self, name: str, now: Situation) -> bool:
@@ -264,7 +279,7 @@ class Simulation(Traced):
     def step(self, task: Task, action: Action | None = None) -> None:
         """Run one task, check what clients saw during it, and schedule its messages."""
         self._action, self.has_failed, self.possible = action, False, []
-        before, earlier = self.control, len(self.events)
+        before, first_event = self.control, len(self.events)
         if self.time != self.surroundings.now:
             self.set_surroundings(now=Millis(self.time))
         if task.name in ACTS and task.words and is_shown(task.name):
@@ -274,15 +289,16 @@ class Simulation(Traced):
             self._record_migrations(before)
         self.end_step()
         self.time = self.surroundings.now
-        for each in () if task.is_whole else self.following:
-            self.schedule(self._draw_delay(), each, action)
-        for each in self.late:
-            self.schedule(self._dice.pick(range(1, 201)), each)
+        if not task.is_whole:  # an atomic task has delivered its own messages
+            for message in self.following:
+                self.schedule(self._draw_delay(), message, action)
+        for message in self.late:
+            self.schedule(self._dice.pick(range(1, 201)), message)
         self.late = []
         if self.callers.held:
             self._set_timers()
         if holes := {each.name for each in self.facts if type(each) is HoleOpened}:
-            self.run.triggered |= dict.fromkeys(range(earlier, len(self.events)), holes)
+            self.run.triggered |= dict.fromkeys(range(first_event, len(self.events)), holes)
         self.judge(task.words, action.seed if action else 0, is_wrong=task.is_wrong)
 
     def _record_migrations(self, before: View) -> None:
@@ -299,18 +315,18 @@ class Simulation(Traced):
         self.report_disruption()
         return self._dice.pick(range(1, 251))
 
-    def _set_timers(self, rung: int = 0) -> None:
-        """[ROL-42] Set a retry timer for each frontend with held produces; `rung` counts tries."""
+    def _set_timers(self, attempt: int = 0) -> None:
+        """[ROL-42] Set a retry timer for each frontend whose produces wait for a fence."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
-            self.schedule(WINDOW, partial(self._fire_timer, name, rung + 1))
+            self.schedule(WINDOW, partial(self._fire_timer, name, attempt + 1))
 
-    def _fire_timer(self, name: str, rung: int) -> None:
+    def _fire_timer(self, name: str, attempt: int) -> None:
         """Retry a frontend's held produces, and restart the timers unless no try is left."""
         self.step(Task(producing.release.__name__, name, ()))
         self._timers.remove(name)
-        if rung < RINGS:
-            self._set_timers(rung)
+        if attempt < TIMER_RETRIES:
+            self._set_timers(attempt)
 
     # Long runs
 
@@ -350,6 +366,7 @@ class Simulation(Traced):
 
         It never strikes unless the current action allows that fault.
         """
+        # Draw even if the fault is off, so that turning it off does not shift the later draws.
         is_hit = self._dice.flip(times * self.run.schedule.settings.fault_rate)
         return is_hit and self._action is not None and fault in self._action.faults
 
@@ -394,7 +411,7 @@ class Simulation(Traced):
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
         """Check the queued facts for broken guarantees and repairs. `words` describes the step."""
         facts, self.facts = self.facts, []
-        if len(facts) <= 1:  # only who acts
+        if len(facts) <= 1:  # the first fact only says which frontend acts
             return
         self.run.seen.append(
             ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
@@ -423,13 +440,13 @@ class Simulation(Traced):
 
         One of `answers` breaks it, in the step that `words` describes.
         """
-        opened = self.history.holes
-        found = self.run.isolated if KNOWN.is_isolated(invariant, opened) else self.run.harm
-        if all(each.invariant != invariant for each in found):
+        triggered = self.history.holes
+        harms = self.run.isolated if KNOWN.is_isolated(invariant, triggered) else self.run.harm
+        if all(each.invariant != invariant for each in harms):
             kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
             answer = next(each for each in answers if invariant in broken_invariants([each]))
             text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
-            found.append(
-                ClientHarm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened))
+            harms.append(
+                ClientHarm(kind, clause, text, invariant, KNOWN.holes_of(invariant, triggered))
             )
             self.note(f"this breaks {invariant}")

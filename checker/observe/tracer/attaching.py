@@ -66,11 +66,11 @@ def tracer_program(settings: TracerSettings) -> bytes:
         "commands": f"~w({' '.join(each.tag for each in get_args(Command))})a",
         "refusals": f"~w({' '.join(_documented_refusals())})a",
     }
-    bound = (
+    bindings = (
         f'source = Base.decode64!("{base64.b64encode(source).decode()}")\n'
         f"options = %{{{', '.join(f'{name}: {value}' for name, value in options.items())}}}\n"
     )
-    return bound.encode() + (HERE / "load.exs").read_bytes()
+    return bindings.encode() + (HERE / "load.exs").read_bytes()
 
 
 class Relay:
@@ -84,10 +84,10 @@ class Relay:
 
         If that node has exited, the next `receive` reports it.
         """
-        left = len(frame).to_bytes(LENGTH, "big") + frame
+        unsent = len(frame).to_bytes(LENGTH, "big") + frame
         with suppress(BrokenPipeError):
-            while left:
-                left = left[self._outgoing.write(left) :]
+            while unsent:
+                unsent = unsent[self._outgoing.write(unsent) :]
 
     def receive(self) -> tuple[str, bytes] | None:
         """Return the relay's next message as (type, payload), or None if none comes in time.
@@ -105,12 +105,12 @@ class Relay:
 
     def _read(self, size: int) -> bytes:
         """Read exactly `size` bytes. Raises EOFError if the node ends before that."""
-        found = bytearray()
-        while len(found) < size:
-            if not (more := self._incoming.read(size - len(found))):
+        data = bytearray()
+        while len(data) < size:
+            if not (more := self._incoming.read(size - len(data))):
                 raise EOFError
-            found += more
-        return bytes(found)
+            data += more
+        return bytes(data)
 
 
 @contextmanager
@@ -156,6 +156,7 @@ def trace_node(
         for frame in (node.encode(), cookie, tracer_program(settings)):
             relay.send(frame)
         is_attached = is_stopping = False
+        # The deadline is first that for attaching, then for tracing, and then for detaching.
         deadline = monotonic() + PATIENCE_SECONDS
         while True:
             match relay.receive():

@@ -1,6 +1,10 @@
 """A demo node for generation G3 of the client protocol, in which clients talk to primaries.
 
 It serves routing tables, streams to and from a range's primary, and members of consumer groups.
+
+A client loads the routing table, and opens a stream at the primary of a range. The node then pushes
+acknowledgements or pages on that stream. When the range is split or gets another primary, the node
+pushes `MOVED`, and the client has to load the routes again.
 """
 
 import asyncio
@@ -23,6 +27,7 @@ from malachi_model.spec.vocabulary import Cursor, Group, Offset, Range, RangeId,
 
 WINDOW = {"appends": 64, "bytes": 16 << 20}
 DEAD = 2
+"""The status of a broker that is down. A live one has 0."""
 BEGINNING = Cursor(0, Offset(0))
 
 
@@ -98,23 +103,23 @@ class G3Session(DemoSession):
         state = {"streams_on": 1, "brokers": brokers, "vnodes": [0]}
         return with_version(ApiKey.CLUSTER_STATE, state)
 
-    async def _answer_topic_routes(self, asked: Fields) -> Fields:
+    async def _answer_topic_routes(self, request: Fields) -> Fields:
         """Answer a request for a topic's routing table."""
-        return self._routing_table(asked)
+        return self._routing_table(request)
 
-    def _routing_table(self, asked: Fields) -> Fields:
+    def _routing_table(self, request: Fields) -> Fields:
         """Return a topic's routing table, with its version."""
-        topic = sessions.topic_of(asked)
+        topic = sessions.topic_of(request)
         ranges = [
             {
-                "range": at.seq,
+                "range": range_id.seq,
                 "key_start": each.key_start,
                 "key_end": each.key_end,
                 "state": int(each.state is not State.ACTIVE),
-                "seg": self._active_segment(at),
+                "seg": self._active_segment(range_id),
             }
-            for at, each in sorted(self.cluster.metadata(topic).ranges.items())
-            if at.topic == topic
+            for range_id, each in sorted(self.cluster.metadata(topic).ranges.items())
+            if range_id.topic == topic
         ]
         return with_version(ApiKey.TOPIC_ROUTES, {"topic": topic, "bits": BITS, "ranges": ranges})
 
@@ -138,11 +143,11 @@ class G3Session(DemoSession):
         is_own = head is None or head["primary"] == BROKERS[self.front]
         return is_own and self._listed_range(range_id).state is State.ACTIVE
 
-    def _requested_range(self, asked: Fields) -> RangeId:
+    def _requested_range(self, request: Fields) -> RangeId:
         """Return the requested range. Raises RequestError if the client's route is out of date."""
-        if asked["routes_version"] != self._routing_table(asked)["version"]:
+        if request["routes_version"] != self._routing_table(request)["version"]:
             raise RequestError("stale_routes")
-        range_id = RangeId(sessions.topic_of(asked), Sequence(asked["range"]))
+        range_id = RangeId(sessions.topic_of(request), Sequence(request["range"]))
         if not self._serves_range(range_id):
             raise RequestError("moved")
         return range_id
@@ -161,7 +166,8 @@ class G3Session(DemoSession):
         range_id, is_rolled = stream.range_id, False
         if isinstance(stream, Producer):
             segment = (self._active_segment(range_id) or {}).get("segment_number")
-            is_rolled, stream.segment = stream.segment not in {None, segment}, segment
+            is_rolled = stream.segment not in {None, segment}
+            stream.segment = segment
         if self._serves_range(range_id) and not is_rolled:
             return
         del self._streams[number]
@@ -175,28 +181,28 @@ class G3Session(DemoSession):
         moved = {"reason": reason, "routes_version": version, "targets": targets}
         await self._push(stream.correlation, Push.MOVED, number, **moved)
 
-    async def _close_stream(self, asked: Fields) -> Fields:
+    async def _close_stream(self, request: Fields) -> Fields:
         """Close the stream that a request names. Raises RequestError."""
-        if self._streams.pop(asked["stream"], None) is None:
+        if self._streams.pop(request["stream"], None) is None:
             raise RequestError("unknown_stream")
         return {}
 
     # Appends
 
-    async def _open_stream(self, asked: Fields) -> Fields:
+    async def _open_stream(self, request: Fields) -> Fields:
         """Open a producer stream to a range. Raises RequestError."""
-        range_id, number = self._requested_range(asked), next(self._numbers)
-        if asked["codec"]:
+        range_id, number = self._requested_range(request), next(self._numbers)
+        if request["codec"]:
             raise RequestError("unsupported_codec")
-        window = {name: min(most, asked[f"window_{name}"]) for name, most in WINDOW.items()}
+        window = {name: min(most, request[f"window_{name}"]) for name, most in WINDOW.items()}
         segment = (self._active_segment(range_id) or {}).get("segment_number")
         self._streams[number] = Producer(self.correlation, range_id, window, segment)
-        version = asked["routes_version"]
+        version = request["routes_version"]
         return {"stream": number, "segment": segment or 0, "routes_version": version, **window}
 
-    async def _append(self, asked: Fields) -> None:
+    async def _append(self, request: Fields) -> None:
         """Start to store a producer's next batch. One that is out of sequence ends the stream."""
-        number, sequence = asked["stream"], asked["sequence"]
+        number, sequence = request["stream"], request["sequence"]
         await self._end_if_moved(number)
         if not isinstance(stream := self._streams.get(number), Producer):
             raise RequestError("unknown_stream")
@@ -205,9 +211,9 @@ class G3Session(DemoSession):
             reason = "sequence_gap" if sequence > stream.sequence else "sequence_repeat"
             await self._acknowledge(number, stream, [{"sequence": sequence, "reason": reason}])
             return
-        records = [sessions.record_from_wire(each["record"]) for each in asked["batch"]]
+        records = [sessions.record_from_wire(each["record"]) for each in request["batch"]]
         answer = asyncio.get_running_loop().create_future()
-        if refusal := next(self._refusal_reasons(stream, asked["batch"]), None):
+        if refusal := next(self._refusal_reasons(stream, request["batch"]), None):
             answer.set_result(refusal)
         else:
             answer = self.cluster.produce(self.front, stream.range_id.topic, records)
@@ -217,22 +223,28 @@ class G3Session(DemoSession):
     def _refusal_reasons(self, stream: Producer, batch: list[Fields]) -> Iterator[str]:
         """Yield each reason to refuse a batch on a producer stream."""
         block = self._listed_range(stream.range_id)
-        if stream.sequence - stream.answered - len(stream.ended) >= stream.window["appends"]:
+        in_flight = stream.sequence - stream.answered - len(stream.ended)
+        if in_flight >= stream.window["appends"]:
             yield "window_exceeded"
         size = sum(1 + len(frames.RECORD.write(each["record"])) for each in batch)
         if size > stream.window["bytes"]:
             yield "window_exceeded"
-        for each in batch:
-            if each["flags"]:
+        for entry in batch:
+            if entry["flags"]:
                 yield "tombstone_unsupported"
-            if not block.key_start <= position_of(each["record"]["key"], 1 << BITS) < block.key_end:
+            if (
+                not block.key_start
+                <= position_of(entry["record"]["key"], 1 << BITS)
+                < block.key_end
+            ):
                 yield "key_outside_range"
 
     async def _answer_append(
         self, number: int, stream: Producer, sequence: int, answer: asyncio.Future[str]
     ) -> None:
         """Wait for an append's result, and acknowledge the finished appends in sequence order."""
-        stream.ended[sequence], errors = await answer, []
+        stream.ended[sequence] = await answer
+        errors = []
         await self.wait_while_paused()
         while stream.answered in stream.ended:
             if reason := stream.ended.pop(stream.answered):
@@ -261,16 +273,18 @@ class G3Session(DemoSession):
         issuer, sources = RangeId(range_id.topic, Sequence(number)), self._lineage(range_id)
         if issuer in sources:
             wide, narrow = self._listed_range(issuer), self._listed_range(range_id)
-            named = self._lineage(issuer)
+            issuer_sources = self._lineage(issuer)
             is_within = wide.key_start <= narrow.key_start and narrow.key_end <= wide.key_end
-            if is_within and source < len(named):
-                return Cursor(sources.index(named[source]), Offset(offset))
+            if is_within and source < len(issuer_sources):
+                # The token's index is into the issuer's ancestors. Convert it to this range's.
+                return Cursor(sources.index(issuer_sources[source]), Offset(offset))
         raise RequestError("invalid_position")
 
-    def _start_cursor(self, range_id: RangeId, asked: Fields) -> Cursor:
+    def _start_cursor(self, range_id: RangeId, request: Fields) -> Cursor:
         """Return the cursor at which a request asks to start reading. Raises RequestError."""
-        start = asked["start"]
-        if not asked["accept"] & 1:
+        start = request["start"]
+        # The lowest bit says that the client accepts uncompressed pages, the only kind here.
+        if not request["accept"] & 1:
             raise RequestError("unsupported_codec")
         if start["kind"] == Start.TOKEN:
             position = self._cursor_of(range_id, start["token"])
@@ -288,18 +302,19 @@ class G3Session(DemoSession):
 
     def _read_page(self, range_id: RangeId, cursor: Cursor, most: int, most_bytes: int) -> Fields:
         """Read a page in the wire format: at most `most` records, and about `most_bytes`."""
-        page, homes = self.cluster.read_page(self.front, range_id, cursor, most)
+        page, origins = self.cluster.read_page(self.front, range_id, cursor, most)
         sizes = accumulate((len(each.value) for each in page.records), initial=0)
         fitting = max(1, len(list(takewhile(lambda size: size < most_bytes, sizes))))
         if fitting < len(page.records):
-            page, homes = self.cluster.read_page(self.front, range_id, cursor, fitting)
+            # Read again rather than cut the page, so that its cursor fits its records.
+            page, origins = self.cluster.read_page(self.front, range_id, cursor, fitting)
         sources = self._lineage(range_id)
         after = page.cursor if isinstance(page.cursor, Cursor) else BEGINNING
         ends = [self.cluster.end_offset(self.front, each) for each in sources[after.source :]]
         entries = [
-            {"pos": {"source": sources.index(home), "offset": each.offset}}
+            {"pos": {"source": sources.index(origin), "offset": each.offset}}
             | {"flags": 0, "record": sessions.record_to_wire(each)}
-            for each, home in zip(page.records, homes, strict=True)
+            for each, origin in zip(page.records, origins, strict=True)
         ]
         is_exact = all(each.offsets and each.source_range_id == range_id for each in page.skips)
         return {
@@ -312,31 +327,33 @@ class G3Session(DemoSession):
             "batch": entries,
         }
 
-    async def _fetch_range(self, asked: Fields) -> Fields:
+    async def _fetch_range(self, request: Fields) -> Fields:
         """Answer a fetch request, and wait up to `wait_ms` for records."""
-        range_id = self._requested_range(asked)
-        cursor = self._start_cursor(range_id, asked)
+        range_id = self._requested_range(request)
+        cursor = self._start_cursor(range_id, request)
 
         def poll() -> tuple[Fields, object]:
             """Return a page and its records; raise RequestError if the range has moved."""
             if not self._serves_range(range_id):
                 raise RequestError("moved")
-            page = self._read_page(range_id, cursor, sessions.page_size(asked), asked["max_bytes"])
+            page = self._read_page(
+                range_id, cursor, sessions.page_size(request), request["max_bytes"]
+            )
             return page, page["batch"]
 
-        return {"page": await self.long_poll(asked["wait_ms"], poll)}
+        return {"page": await self.long_poll(request["wait_ms"], poll)}
 
-    async def _open_consume(self, asked: Fields) -> Fields:
+    async def _open_consume(self, request: Fields) -> Fields:
         """Open a consumer stream on a range, and start pushing pages to it."""
-        range_id, number = self._requested_range(asked), next(self._numbers)
-        cursor = self._start_cursor(range_id, asked)
-        stream = ConsumerStream(self.correlation, range_id, min(asked["window"], LARGEST_WINDOW))
+        range_id, number = self._requested_range(request), next(self._numbers)
+        cursor = self._start_cursor(range_id, request)
+        stream = ConsumerStream(self.correlation, range_id, min(request["window"], LARGEST_WINDOW))
         self._streams[number] = stream
-        self.start_task(self._push_pages(number, stream, cursor, asked))
+        self.start_task(self._push_pages(number, stream, cursor, request))
         return {"stream": number, "token": encode_token(range_id.topic, range_id.seq, cursor)}
 
     async def _push_pages(
-        self, number: int, stream: ConsumerStream, cursor: Cursor, asked: Fields
+        self, number: int, stream: ConsumerStream, cursor: Cursor, request: Fields
     ) -> None:
         """Push pages whenever a stream's window has room, and end it if its range moves."""
         while number in self._streams:
@@ -346,9 +363,9 @@ class G3Session(DemoSession):
             room = stream.window - sum(size for _, size in stream.unacknowledged)
             if room < 1 or number not in self._streams:
                 continue
-            most = min(room, sessions.page_size(asked))
+            most = min(room, sessions.page_size(request))
             try:
-                page = self._read_page(stream.range_id, cursor, most, asked["max_bytes"])
+                page = self._read_page(stream.range_id, cursor, most, request["max_bytes"])
             except RequestError:
                 continue
             cursor = Cursor(**page["ack"])
@@ -356,40 +373,44 @@ class G3Session(DemoSession):
                 stream.unacknowledged.append((cursor, len(page["batch"])))
                 await self._push(stream.correlation, Push.RECORDS, number, page=page)
 
-    async def _on_consume_ack(self, asked: Fields) -> None:
+    async def _on_consume_ack(self, request: Fields) -> None:
         """Drop the pages that a consumer acknowledges from its window, and resize the window."""
-        if not isinstance(stream := self._streams.get(asked["stream"]), ConsumerStream):
+        if not isinstance(stream := self._streams.get(request["stream"]), ConsumerStream):
             raise RequestError("unknown_stream")
-        reached = Cursor(**asked["pos"])
+        reached = Cursor(**request["pos"])
         stream.unacknowledged = [each for each in stream.unacknowledged if each[0] > reached]
-        stream.window = min(asked["window"] or stream.window, LARGEST_WINDOW)
+        stream.window = min(request["window"] or stream.window, LARGEST_WINDOW)
 
     # Groups
 
-    async def _join_group(self, asked: Fields) -> Fields:
+    async def _join_group(self, request: Fields) -> Fields:
         """Add a member to its group, and return the ranges that are assigned to it."""
-        self.cluster.metadata(sessions.topic_of(asked))
-        group, active = self.group_of(asked)
-        ranges = group.join(asked["member"] or "", active)
+        self.cluster.metadata(sessions.topic_of(request))  # raises if there is no such topic
+        group, active = self.group_of(request)
+        ranges = group.join(request["member"] or "", active)
         return {"generation": group.generation, "session_ms": SESSION_MS, "ranges": ranges}
 
-    async def _heartbeat(self, asked: Fields) -> Fields:
+    async def _heartbeat(self, request: Fields) -> Fields:
         """Renew a member's session and return its ranges. Raises RequestError if it is unknown."""
-        group, active = self.group_of(asked)
+        group, active = self.group_of(request)
         group.rebalance(active)
-        if (asked["member"] or "") not in group.heard:
+        if (request["member"] or "") not in group.heard:
             raise RequestError("unknown_member")
-        return await self._join_group(asked)
+        return await self._join_group(request)
 
-    async def _commit(self, asked: Fields) -> Fields:
+    async def _commit(self, request: Fields) -> Fields:
         """Commit a group member's positions. Raises RequestError unless it holds their ranges."""
-        group, active = self.group_of(asked)
-        member, topic = asked["member"] or "", sessions.topic_of(asked)
-        tokens = {RangeId(topic, each["range"]): each["token"] for each in asked["positions"]}
+        group, active = self.group_of(request)
+        member, topic = request["member"] or "", sessions.topic_of(request)
+        tokens = {RangeId(topic, each["range"]): each["token"] for each in request["positions"]}
         group.rebalance(active)
-        if refusal := group.why_refused(member, asked["generation"], [each.seq for each in tokens]):
+        if refusal := group.why_refused(
+            member, request["generation"], [each.seq for each in tokens]
+        ):
             raise RequestError(refusal)
-        positions = {at: self._cursor_of(at, token) for at, token in tokens.items()}
-        self.cluster.commit(self.front, topic, Group(asked["group"] or ""), Map(positions))
+        positions = {
+            range_id: self._cursor_of(range_id, token) for range_id, token in tokens.items()
+        }
+        self.cluster.commit(self.front, topic, Group(request["group"] or ""), Map(positions))
         group.join(member, active)
         return {}

@@ -45,6 +45,7 @@ class Membership:
         oldest = monotonic() - SESSION_MS / 1000
         self.heard = {member: at for member, at in self.heard.items() if at > oldest}
         members = sorted(self.heard, reverse=True)
+        # Deal the ranges round robin. A range that stays with its member keeps its generation.
         dealt = {each: members[at % len(members)] for at, each in enumerate(ranges) if members}
         kept = {each: held for each, held in self.holders.items() if dealt.get(each) == held[0]}
         if len(kept) != len(dealt) or len(kept) != len(self.holders):
@@ -58,5 +59,6 @@ class Membership:
         held = [self.holders.get(each, (None, 0)) for each in ranges]
         if any(holder != member for holder, _ in held):
             return "not_assigned"
+        # An older generation is still valid if the member has held all these ranges since then.
         since = max([self.generation // EPOCH * EPOCH, *(at for _, at in held)])
         return "" if since <= generation <= self.generation else "stale_generation"

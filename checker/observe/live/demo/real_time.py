@@ -1,4 +1,9 @@
-"""Runs the simulated cluster in real time, driven by clients and timers, with message delays."""
+"""Runs the simulated cluster in real time, driven by clients and timers, with message delays.
+
+It is the model that the checker searches, but asyncio's timers deliver its messages. An *act* is a
+step of that model, such as planning a produce. The model acts as one frontend at a time, so each
+request first switches to the frontend that it is for.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -70,6 +75,7 @@ class OpenProduce:
     """A produce request in which some records are not yet acknowledged or refused."""
 
     left: int
+    """How many of the records are still unanswered."""
     answer: asyncio.Future[str]
     error: str = ""
 
@@ -93,6 +99,7 @@ class RunningCluster(Cluster):
         self._roll_ms, self._retention_ms = roll_ms, retention_ms
         self._began, self._serials = monotonic(), count()
         self._producing: dict[bytes, OpenProduce] = {}
+        """The produce that each unanswered record belongs to, by the record's serial number."""
         self._created: dict[TopicName, vocabulary.Millis] = {}
         self.halted: set[str] = set()
         """The frontends that are killed or paused."""
@@ -161,6 +168,7 @@ class RunningCluster(Cluster):
             self.start_act(rolling.send_fences, front)
             self.start_act(producing.release, front)
             self.start_act(refreshing.refresh, front)
+            # The first running node acts as the coordinator.
             if tick % 4 == 0 and front == min(BROKERS.keys() - self.halted):
                 self.coordinate(front)
 
@@ -260,14 +268,16 @@ class RunningCluster(Cluster):
         self,
         sources: dict[bytes, RangeId],
         broker: Broker,
-        at: vocabulary.SegmentId,
+        segment_id: vocabulary.SegmentId,
         offset: vocabulary.Offset,
         most: vocabulary.Count,
     ) -> ReadReply:
         """Read from a store, and note in `sources` the range that each record came from."""
-        reply = read_copy(self, broker, at, offset, most)
-        for each in reply.records if isinstance(reply, Records) else ():
-            sources[each.headers[-1][1]] = at.range_id
+        reply = read_copy(self, broker, segment_id, offset, most)
+        if isinstance(reply, Records):
+            for record in reply.records:
+                _, serial = record.headers[-1]
+                sources[serial] = segment_id.range_id
         return reply
 
     def end_offset(self, front: str, range_id: RangeId) -> int:

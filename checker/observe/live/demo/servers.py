@@ -37,6 +37,7 @@ The number is limited because each fault leaves more segments behind.
 """
 RESHAPE_TRIES, RESHAPE_SECONDS = 50, 0.04
 Variables = Mapping[str, str]
+"""The target of a fault, as a shell command would get it: `NODE`, `TOPIC` and maybe `RANGE`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,21 +77,21 @@ def demo_rules(wrong: str | None, todays_repairs: tuple[str, ...] | None = None)
     return with_changes(rules, defect.changes)
 
 
-def demo_cluster(wanted: DemoSettings) -> RunningCluster:
+def demo_cluster(settings: DemoSettings) -> RunningCluster:
     """Return the simulated cluster that the settings ask for. Raises CommandError."""
-    rules = demo_rules(wanted.wrong, wanted.todays_repairs)
-    if wanted.todays_repairs is None:
-        return RunningCluster(rules, wanted.seed, wanted.roll_ms, wanted.retention_ms)
-    return TodaysCluster(rules, wanted.seed, wanted.retention_ms)
+    rules = demo_rules(settings.wrong, settings.todays_repairs)
+    if settings.todays_repairs is None:
+        return RunningCluster(rules, settings.seed, settings.roll_ms, settings.retention_ms)
+    return TodaysCluster(rules, settings.seed, settings.retention_ms)
 
 
 class Demo:
     """A demo cluster of three nodes that listen on the loopback."""
 
-    def __init__(self, wanted: DemoSettings) -> None:
-        self.cluster = demo_cluster(wanted)
-        self.shared = Shared(self.cluster, wanted.login)
-        self._session = SESSIONS[wanted.generation]
+    def __init__(self, settings: DemoSettings) -> None:
+        self.cluster = demo_cluster(settings)
+        self.shared = Shared(self.cluster, settings.login)
+        self._session = SESSIONS[settings.generation]
         self._sessions: dict[DemoSession, None] = {}
         self._killed: set[str] = set()
         self._isolated: set[str] = set()
@@ -169,6 +170,7 @@ class Demo:
         self._halt(front)
 
     def _halt(self, front: str) -> None:
+        """Stop a node's frontend and its storage broker, but leave its connections open."""
         self.cluster.halted.add(front)
         self.cluster.start_act(coordinating.stop, front, BROKERS[front])
 
@@ -232,7 +234,10 @@ class Demo:
         await self.merge(variables)
 
     async def merge(self, variables: Variables) -> None:
-        """Merge the range `RANGE` with its buddy, or else any two buddies. Raises FaultError."""
+        """Merge the range `RANGE` with its buddy, or else any two buddies. Raises FaultError.
+
+        Two ranges are buddies if they are the halves of one block of keys.
+        """
         topic = TopicName(variables["TOPIC"])
         named = _target_range(variables) if "RANGE" in variables else None
         blocks = self.cluster.metadata(topic).ranges
@@ -264,21 +269,21 @@ def _target_range(variables: Variables) -> RangeId:
 
 
 @asynccontextmanager
-async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
+async def running_demo(settings: DemoSettings) -> AsyncIterator[Demo]:
     """Run a demo cluster while the `with` block runs.
 
     Raises CommandError, and re-raises any exception from the simulated cluster.
     """
-    demo = Demo(wanted)
+    demo = Demo(settings)
     crash = demo.cluster.crash
     async with AsyncExitStack() as stack:
         stack.callback(demo.close_connections)
         stack.callback(crash.cancel)
         for number, front in enumerate(BROKERS):
-            port = wanted.port and wanted.port + number
+            port = settings.port and settings.port + number
             try:
                 accept = partial(demo.accept, front)
-                server = await asyncio.start_server(accept, HOST, port, ssl=wanted.tls)
+                server = await asyncio.start_server(accept, HOST, port, ssl=settings.tls)
             except OSError as error:
                 said = f"{HOST}:{port} cannot be listened on ({describe_error(error)})"
                 raise CommandError(f"{said}: give another --port") from None
@@ -288,8 +293,8 @@ async def running_demo(wanted: DemoSettings) -> AsyncIterator[Demo]:
         try:
             yield demo
         finally:
-            if crash.done() and wanted.wrong:
-                said = f"with the defect {wanted.wrong} a node raises {crash.exception()!r}"
+            if crash.done() and settings.wrong:
+                said = f"with the defect {settings.wrong} a node raises {crash.exception()!r}"
                 hint = "docs/reference/live.md lists defects that the demo can run"
                 raise CommandError(f"{said}: {hint}")
             if crash.done():

@@ -110,7 +110,7 @@ class DemoSession:
                 if answer := await self._answer(body):
                     await self.send(answer)
                 if not self._handlers:
-                    return
+                    return  # the first frame was not a successful login
 
     async def _answer(self, body: bytes) -> bytes | None:
         """Handle one request, and return the frame of its response if it has one."""
@@ -119,14 +119,18 @@ class DemoSession:
             key, self.correlation, payload = frames.split_frame(frames.REQUEST, body)
             if refusal := self._why_refused(key):
                 return frames.error_frame(self.correlation, refusal)
-            asked, answered = frames.LAYOUTS[key]
+            request_layout, response_layout = frames.LAYOUTS[key]
             handler = self._handlers.get(key, self._log_in)
-            answer = await handler(frames.decode_payload(asked, payload))
+            answer = await handler(frames.decode_payload(request_layout, payload))
         except FrameError:
             return frames.error_frame(self.correlation, "malformed_request")
         except RequestError as error:
             return frames.error_frame(self.correlation, str(error))
-        return None if answer is None else frames.success_frame(answered, self.correlation, answer)
+        return (
+            None
+            if answer is None
+            else frames.success_frame(response_layout, self.correlation, answer)
+        )
 
     def _why_refused(self, key: int) -> str:
         """Return why a request is refused, such as a missing login, or an empty string."""
@@ -134,30 +138,30 @@ class DemoSession:
             return self.refusal_of(key)
         return FIRST_FRAME.get(key, "auth_required")
 
-    async def _log_in(self, asked: Fields) -> Fields:
+    async def _log_in(self, request: Fields) -> Fields:
         """Check the client's credentials, and enable the other requests. Raises RequestError."""
-        given, login = ascii((asked["user"], asked["password"])), self.shared.login
+        given, login = ascii((request["user"], request["password"])), self.shared.login
         if login is not None and not compare_digest(given, ascii(login)):
             raise RequestError("invalid_credentials")
         self._handlers = self.handlers()
         return {"token": token_urlsafe()}
 
-    async def _create_topic(self, asked: Fields) -> Fields:
+    async def _create_topic(self, request: Fields) -> Fields:
         """Create the topic that a request names."""
-        self.cluster.create_topic(self.front, topic_of(asked))
+        self.cluster.create_topic(self.front, topic_of(request))
         return {}
 
-    async def _leave_group(self, asked: Fields) -> Fields:
+    async def _leave_group(self, request: Fields) -> Fields:
         """Remove a member from its consumer group."""
-        group, active = self.group_of(asked)
-        group.leave(asked["member"] or "", active)
+        group, active = self.group_of(request)
+        group.leave(request["member"] or "", active)
         return {}
 
-    def group_of(self, asked: Fields) -> tuple[Membership, list[int]]:
+    def group_of(self, request: Fields) -> tuple[Membership, list[int]]:
         """Return the request's consumer group, created if new, and the topic's active ranges."""
-        topic = topic_of(asked)
+        topic = topic_of(request)
         active: list[int] = [each.seq for each in self.cluster.active_ranges(topic)]
-        return self.shared.groups[topic, asked["group"] or ""], active
+        return self.shared.groups[topic, request["group"] or ""], active
 
     async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
         """Poll `look` until its page has records or the wait is over, and return that page."""
@@ -170,14 +174,14 @@ class DemoSession:
             await self.wait_while_paused()
 
 
-def topic_of(asked: Fields) -> TopicName:
+def topic_of(request: Fields) -> TopicName:
     """Return the topic that a request names."""
-    return TopicName((asked["topic"] or "").encode(errors="backslashreplace").decode())
+    return TopicName((request["topic"] or "").encode(errors="backslashreplace").decode())
 
 
-def page_size(asked: Fields) -> int:
+def page_size(request: Fields) -> int:
     """Return the page size for a request: its `max` or the default, at most `LARGEST_PAGE`."""
-    return int(min(asked["max"] or DEFAULT_PAGE, LARGEST_PAGE))
+    return int(min(request["max"] or DEFAULT_PAGE, LARGEST_PAGE))
 
 
 def record_from_wire(fields: Fields) -> Record:

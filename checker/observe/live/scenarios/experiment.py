@@ -1,4 +1,9 @@
-"""Plays the control of a scenario and then its trials, and decides whether the bug is shown."""
+"""Plays the control of a scenario and then its trials, and decides whether the bug is shown.
+
+A *trial* takes the steps that should provoke the bug. The *control* takes the same steps without
+the decisive one, such as a restart. The bug is shown only if the control passes and a trial harms
+clients, so a cluster that is broken in another way does not count.
+"""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -133,7 +138,8 @@ class Experiment:
 
     def _doubt(self) -> str:
         """Return why the runs say nothing about the bug; empty if they do."""
-        (control, *trials), last = self.runs, self.runs[-1]
+        control, *trials = self.runs
+        last = self.runs[-1]
         if self.is_interrupted or self.problems:
             return "the scenario was not run to its end"
         if last.course.failure:
@@ -186,15 +192,20 @@ async def run_experiment(scenario: Scenario, testbed: Testbed, watcher: Watcher)
 
 
 async def _play_and_judge(
-    scenario: Scenario, variant: Variant, name: str, nodes: Nodes, bed: Testbed, watcher: Watcher
+    scenario: Scenario,
+    variant: Variant,
+    name: str,
+    nodes: Nodes,
+    testbed: Testbed,
+    watcher: Watcher,
 ) -> Played:
     """Play one run on a new topic, and judge its history. Raises CommandError."""
-    history = bed.folder / f"{bed.settings.topic}-{name.replace(' ', '-')}.jsonl"
+    history = testbed.folder / f"{testbed.settings.topic}-{name.replace(' ', '-')}.jsonl"
     if variant == "trial":
         await live_run.unless_interrupted(asyncio.sleep(SETTLE), watcher)
     with live_run.history_file(history) as file:
-        ran, course = await _play(scenario, variant, name, nodes, bed, file, watcher)
-    return Played(name, course, judge_run(ran, history, bed.demo))
+        ran, course = await _play(scenario, variant, name, nodes, testbed, file, watcher)
+    return Played(name, course, judge_run(ran, history, testbed.demo))
 
 
 async def _play(
@@ -202,14 +213,14 @@ async def _play(
     variant: Variant,
     name: str,
     nodes: Nodes,
-    bed: Testbed,
+    testbed: Testbed,
     file: BinaryIO,
     watcher: Watcher,
 ) -> tuple[RunFacts, Course]:
     """Create a topic, take the steps of a variant, and undo its faults. Raises CommandError."""
-    settings, given = bed.settings, [nodes.node_at(each) for each in bed.addresses]
+    settings, given_nodes = testbed.settings, [nodes.node_at(each) for each in testbed.addresses]
     topic = f"{settings.topic}-{name.replace(' ', '-')}"
-    recorder = HistoryRecorder(file, topic, 0, bed.access.redact)
+    recorder = HistoryRecorder(file, topic, 0, testbed.access.redact)
     nodes.chosen = None
     preparing = live_run.log_in_and_create_topic(nodes, recorder)
     generation, client = await live_run.unless_interrupted(preparing, watcher)
@@ -219,7 +230,7 @@ async def _play(
     if settings.retention is None and not client.reports_expiry and skips_expired_records(scenario):
         said = f"a reader skips expired records, which looks like a loss in protocol {generation}"
         raise CommandError(f"{said}: give the cluster's age limit with --retention SECONDS")
-    ran = RunFacts(topic, generation, [each.name for each in given], settings.seed)
+    ran = RunFacts(topic, generation, [each.name for each in given_nodes], settings.seed)
     reshapes = any(isinstance(it, FaultStep) and it.range is not None for it in scenario.steps)
     recorder.begin(
         delivery="at-least-once" if reshapes and client.repeats_after_splits else "exactly-once",
@@ -229,9 +240,10 @@ async def _play(
         scenario=safe_text(scenario.name),
         run=name,
     )
-    player = Player(client, given, settings, watcher)
+    player = Player(client, given_nodes, settings, watcher)
     playing = asyncio.create_task(player.play(list(scenario.steps_of(variant)), name))
     try:
+        # Until the steps are done, wake up every tick to check for an interrupt.
         while not (await asyncio.wait([playing], timeout=live_run.TICK))[0]:
             ran.is_interrupted = watcher.is_interrupted()
             if ran.is_interrupted or nodes.trouble:

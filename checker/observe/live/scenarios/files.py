@@ -1,4 +1,9 @@
-"""Reads a scenario from its TOML file, and checks that the user's faults fit it."""
+"""Reads a scenario from its TOML file, and checks that the user's faults fit it.
+
+A scenario is a list of steps, such as `{ produce = ["a"] }` or `{ fault = "kill", only = "trial"
+}`. It has two variants: the *trial* tries to provoke a bug, and the *control* lacks the decisive
+step.
+"""
 
 import os
 import re
@@ -49,11 +54,14 @@ class Shape(NamedTuple):
 
 
 def _integer(least: int, most: int) -> Shape:
+    """Return the shape of an integer within these bounds."""
     words = f"an integer from {least} to {most:,}"
     return Shape(words, lambda value: type(value) is int and least <= value <= most)
 
 
 def _list_of(item: Shape) -> Shape:
+    """Return the shape of a list that is not empty, and whose items have this shape."""
+
     def accepts(value: object) -> bool:
         return type(value) is list and 0 < len(value) <= MOST and all(map(item.accepts, value))
 
@@ -130,6 +138,7 @@ def parse_scenario(name: str, content: Mapping[str, Any]) -> Scenario:
 
 
 def _played_steps(scenario: Scenario, variant: Variant) -> list[AnyStep]:
+    """Return a variant's steps without their `only`, so that two variants can be compared."""
     return [replace(step, only=None) for _, step in scenario.steps_of(variant)]
 
 
@@ -208,6 +217,7 @@ def check_fit(scenario: Scenario, plan: FaultPlan | None, addresses: int, source
     `source` names where the faults come from.
     """
     needs = f"the scenario {scenario.name} needs"
+    # With more nodes than that, a node other than the primary might not be a follower.
     is_exact = bool(scenario.roles - {PRIMARY})
     if addresses < scenario.nodes or (is_exact and addresses > scenario.nodes):
         wanted = f"{'exactly' if is_exact else 'at least'} {counted(scenario.nodes, 'node')}"

@@ -1,4 +1,9 @@
-"""Takes the steps of one run of a scenario, and checks that each has its effect."""
+"""Takes the steps of one run of a scenario, and checks that each has its effect.
+
+A real cluster needs time, so most steps are retried by `_retry`. Each attempt returns a
+*complaint*, such as "the active ranges are [0]", or an empty string once the step has had its
+effect. If the time runs out, the last complaint is reported.
+"""
 
 import asyncio
 from collections import Counter
@@ -98,7 +103,8 @@ class Player:
         self.course = Course()
         self._readers: dict[str, TopicReader] = {}
         self._reads_left: Counter[str] = Counter()
-        self._due: set[str] = set()
+        """How many read steps each reader still has. Its last one reads to the end."""
+        self._expected_values: set[str] = set()
         """The acknowledged values that have not expired."""
         self._primary: int | None = None
         """The index of the primary's node, as it was when a step first named a role."""
@@ -108,7 +114,7 @@ class Player:
 
     async def play(self, numbered: Sequence[tuple[int, AnyStep]], heading: str) -> None:
         """Take the steps in order, until one fails. The caller must then call `undo_faults`."""
-        recorder, calm = self._client.recorder, monotonic()
+        recorder, quiet_ended = self._client.recorder, monotonic()
         self._reads_left.update(one.read for _, one in numbered if isinstance(one, steps.ReadStep))
         for number, step in numbered:
             text = describe_step(step)
@@ -123,14 +129,14 @@ class Player:
                 else:
                     self.course.failure = said
                 return
-            took = monotonic() - calm
+            took = monotonic() - quiet_ended
             if step.within is not None and took > step.within and not self.course.lateness:
                 said = (
                     f"ended {took:.1f} s after the last quiet period, not within {step.within:g} s"
                 )
                 self.course.lateness = f"step {number} ({text}) {said}"
             if isinstance(step, steps.QuietStep):
-                calm = monotonic()
+                quiet_ended = monotonic()
         try:
             await self._check_new_ranges([step for _, step in numbered])
         except StepError as error:
@@ -170,7 +176,7 @@ class Player:
             case steps.ExpiredStep():
                 await self._wait_for_expiry()
 
-    async def _until(self, attempt: Callable[[], Awaitable[str]], extra: float = 0) -> None:
+    async def _retry(self, attempt: Callable[[], Awaitable[str]], extra: float = 0) -> None:
         """Repeat an attempt until it returns no complaint. Raises StepError when patience ends.
 
         A node that is starting may use up the logins of a minute, so that limit is waited out once.
@@ -198,7 +204,7 @@ class Player:
         if isinstance(target, int):
             return target - 1
         if self._primary is None:
-            await self._until(self._find_primary)
+            await self._retry(self._find_primary)
         assert self._primary is not None, "it was found"
         if target == steps.PRIMARY:
             return self._primary
@@ -246,19 +252,19 @@ class Player:
         async def send() -> str:
             """Send the batch once. One that was certainly not stored has to be sent again."""
             ended = self._client.recorder.ended
-            in_doubt = ended["lost"]
+            unknown_before = ended["lost"]
             try:
                 await self._client.produce("producer", records)
             except CallError:
-                if step.unacknowledged and ended["lost"] > in_doubt:
+                if step.unacknowledged and ended["lost"] > unknown_before:
                     return ""
                 raise
             if step.unacknowledged:
                 raise StepError("is acknowledged, but should find no majority")
-            self._due.update(step.produce)
+            self._expected_values.update(step.produce)
             return ""
 
-        await self._until(send)
+        await self._retry(send)
 
     async def _read(self, name: str) -> None:
         """Let a reader catch up. Its last read is final: what it lacks by then is lost."""
@@ -268,7 +274,7 @@ class Player:
         async def catch_up() -> str:
             """Read one page, and say how many records the reader still lacks."""
             await reader.read(LARGEST_PAGE)
-            lacking = len(self._due - reader.got)
+            lacking = len(self._expected_values - reader.got)
             return f"it lacks {lacking} of the acknowledged records" if lacking else ""
 
         async def read_final_page() -> str:
@@ -278,12 +284,13 @@ class Player:
             return "" if len(reader.got) == before else "the pages do not end"
 
         try:
-            await self._until(catch_up)
+            await self._retry(catch_up)
         except StepError as error:
+            # If the last read merely lacks records, go on: the history will show them as lost.
             if error.call or self._reads_left[name]:
                 raise
         if not self._reads_left[name]:
-            await self._until(read_final_page)
+            await self._retry(read_final_page)
 
     async def _wait_for_ranges(self, wanted: list[int]) -> None:
         """Wait until exactly these ranges are active. Raises StepError."""
@@ -293,7 +300,7 @@ class Player:
             active = await self._client.active_ranges()
             return "" if active == wanted else f"the active ranges are {active}"
 
-        await self._until(compare)
+        await self._retry(compare)
 
     async def _check_new_ranges(self, taken: Sequence[AnyStep]) -> None:
         """Wait until the ranges show every split and merge. Raises StepError.
@@ -313,7 +320,7 @@ class Player:
             return f"one had no effect, since the active ranges are {active}"
 
         if faults:
-            await self._until(compare)
+            await self._retry(compare)
 
     async def _wait_for_expiry(self) -> None:
         """Wait until a new reader gets no record. Raises StepError.
@@ -329,8 +336,8 @@ class Player:
             await reader.read(1)
             return "a new reader still gets records" if reader.got else ""
 
-        await self._until(probe, self._settings.retention or 0)
-        self._due.clear()
+        await self._retry(probe, self._settings.retention or 0)
+        self._expected_values.clear()
 
     # Faults
 
@@ -360,15 +367,17 @@ class Player:
 
         await self._run_command(begin())
         if connection is not None:
-            await self._until(lambda: _complaint_if_open(connection))
+            await self._retry(lambda: _complaint_if_open(connection))
         elif not (fault.verify or fault.name in NEW_RANGES or self._plan.witness):
             self.course.unconfirmed.add(fault.name)
 
     async def _undo(self, step: steps.UndoStep, node: LiveNode) -> None:
         """End a fault, and wait until its node answers. Raises StepError."""
-        on = next(it for it in self._active if (it.fault.name, it.target) == (step.undo, step.node))
-        self._active.remove(on)
-        await self._run_command(self.faults.end(on.fault, on.variables))
+        active = next(
+            it for it in self._active if (it.fault.name, it.target) == (step.undo, step.node)
+        )
+        self._active.remove(active)
+        await self._run_command(self.faults.end(active.fault, active.variables))
         if self.faults.left:
             raise StepError("fails: its command did not succeed")
         await self._connect(node)
@@ -384,7 +393,7 @@ class Player:
             answered.append(connection)
             return ""
 
-        await self._until(ask)
+        await self._retry(ask)
         return answered[0]
 
 

@@ -41,12 +41,12 @@ def report_lines(experiment: Experiment) -> Iterator[str]:
 def _step_lines(scenario: Scenario, taken: Sequence[TakenStep]) -> Iterator[str]:
     """Yield the steps of a run, and between them those that only the other variant has."""
     previous = 0
-    for each in taken:
-        for number in range(previous + 1, each.number):
+    for taken_step in taken:
+        for number in range(previous + 1, taken_step.number):
             step = scenario.steps[number - 1]
             yield f"{'skipped':>9}  {number:>2}. only in the {step.only}: {describe_step(step)}"
-        yield f"{each.seconds:7.1f} s  {each.number:>2}. {each.text}"
-        previous = each.number
+        yield f"{taken_step.seconds:7.1f} s  {taken_step.number:>2}. {taken_step.text}"
+        previous = taken_step.number
 
 
 def json_report(experiment: Experiment) -> dict[str, object]:
