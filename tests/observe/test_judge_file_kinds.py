@@ -49,6 +49,8 @@ each_sample = pytest.mark.parametrize(("kind", "paths"), SAMPLES.values(), ids=S
 
 @pytest.fixture
 def typed(capsys):
+    """Runs a command line, and returns its exit code, its output and its error output."""
+
     def typed(*arguments):
         return run(list(map(str, arguments))), *capsys.readouterr()
 
@@ -62,6 +64,7 @@ def details(printed):
 
 
 def own_command(kind):
+    """Return the command that is made for this kind of file."""
     return OWN_COMMAND.get(kind, ["conform", "history"])
 
 
@@ -112,6 +115,7 @@ def test_a_pipe_gets_the_report_of_a_file(typed, monkeypatch, tmp_path, kind, pa
         piped = typed("judge", name, "--format", "json", *["--all"] * (kind == "events"))
 
     assert json.loads(out)["kind"] == kind
+    # The report calls standard input "-". Put the file's name there, to compare the two.
     renamed = re.sub(r'(?<=")-|(?<=[ (])-(?=:\d)', str(file), piped[1])
     assert (piped[0], renamed) == (code, out)
 
@@ -168,6 +172,7 @@ def other_lines():
 
 
 def damaged(content, random):
+    """Return the bytes with a few random insertions and deletions, often near the start."""
     for _ in range(random.randint(1, 4)):
         at = random.randrange(min(len(content), random.choice([60, 10**6])) + 1)
         piece = random.choice([b"", b"\n", b'"', b"{", b"[", b"\xff", b"#", b"'''"])
@@ -176,7 +181,7 @@ def damaged(content, random):
 
 
 @pytest.mark.slow
-def test_whatever_the_reader_of_event_logs_finds_an_event_in_is_an_event_log(tmp_path, monkeypatch):
+def test_any_file_with_a_readable_event_is_detected_as_an_event_log(tmp_path, monkeypatch):
     found = 0
     for seed in range(150):
         random = Random(seed)
@@ -195,6 +200,7 @@ def test_whatever_the_reader_of_event_logs_finds_an_event_in_is_an_event_log(tmp
 
 
 def has_events(content):
+    """Return whether the reader of event logs finds an event in these bytes."""
     try:
         return any(events_from_lines(content.splitlines(keepends=True), LogReport()))
     except CommandError:
@@ -227,7 +233,7 @@ EVENT = EVENTS.read_text("utf-8").splitlines()[1]
     ],
     ids=["event in a comment", "event in a string", "other quotes", "long preface"],
 )
-def test_a_case_is_known_in_any_toml(change, tmp_path, monkeypatch):
+def test_a_case_is_detected_however_its_toml_is_written(change, tmp_path, monkeypatch):
     content = change(CALLS.read_text("utf-8"))
 
     assert content != CALLS.read_text("utf-8")
@@ -279,7 +285,7 @@ def test_an_empty_log_has_a_json_report(typed, tmp_path):
 
 
 @pytest.mark.parametrize("paths", [[CASE], [RECORDING], [HISTORY], [EVENTS], [CASE, EVENTS]])
-def test_no_report_is_taken_for_what_it_is_about(typed, tmp_path, paths):
+def test_a_report_is_not_mistaken_for_the_kind_of_file_that_it_describes(typed, tmp_path, paths):
     for form in ("json", "text"):
         (tmp_path / "report").write_text(typed("judge", *paths, "--format", form)[1], "utf-8")
 
@@ -309,7 +315,7 @@ def test_an_unknown_file_does_not_stop_the_others_and_is_no_pass(typed):
 
 
 @pytest.mark.parametrize("paths", [KAFKA[:2], [EVENTS]], ids=["kafka", "events"])
-def test_a_run_is_not_judged_without_a_log_that_cannot_be_read(typed, tmp_path, paths):
+def test_one_unreadable_log_stops_the_check_of_all_logs_of_its_run(typed, tmp_path, paths):
     (tmp_path / "node").write_bytes(gzip.compress(paths[-1].read_bytes()))
 
     assert typed("judge", *paths, tmp_path / "node")[:2] == (Exit.USAGE, "")
@@ -338,7 +344,7 @@ def test_beside_stray_files_every_file_is_judged_or_named(typed, tmp_path, logs,
     assert str(tmp_path) not in headings
 
 
-def test_a_log_that_stops_its_run_names_the_other_logs(typed):
+def test_the_error_for_one_bad_log_also_names_the_logs_left_unchecked(typed):
     paths = [*KAFKA, DATA / "other-tools" / "history.edn"]
 
     code, out, err = typed("judge", "--kind", "kafka", *paths)

@@ -1,4 +1,13 @@
-"""Client histories: what no queue for each key explains, and what stays open."""
+"""Tests which client histories have an anomaly, which pass, and which stay undecided.
+
+`produce(0, "a")` begins call 0. `{"ok": 0}` acknowledges it, `{"fail": 0}` refuses it, and
+`{"lost": 0}` leaves its outcome unknown. `consume(9, 2)` begins call 9, a read from cursor 2 (by
+default from the start). `page(9, 3, "c")` answers it with the record "c" and the next cursor, 3. A
+`final` read goes to the end after all produces. `whole` adds a header and a footer.
+
+In a verdict, `unread` counts the records that are neither confirmed nor lost, and `unplaced` the
+reads that begin at a cursor which no page has returned.
+"""
 
 import json
 from collections.abc import Callable
@@ -22,17 +31,17 @@ SCHEMA = validator("history")
 
 
 def judged(*lines: Line) -> HistoryVerdict:
-    """What comes of events."""
+    """Return the verdict on a history with these lines."""
     return judge_history(parse_events(enumerate(whole(*lines), 1)))
 
 
 def kinds(*lines: Line) -> list[str]:
-    """The anomalies of events by kind."""
+    """Return the kind of each anomaly in a history with these lines."""
     return [each.kind for each in judged(*lines).anomalies]
 
 
 def sent(*values: str) -> list[Line]:
-    """Produces that were acknowledged, one after the other."""
+    """Return the lines of one acknowledged produce for each value, one after the other."""
     return [
         line
         for number, value in enumerate(values)
@@ -40,7 +49,7 @@ def sent(*values: str) -> list[Line]:
     ]
 
 
-def test_what_queues_explain_is_a_pass() -> None:
+def test_a_history_that_delivers_every_record_in_order_passes() -> None:
     verdict = judged(*sent("1", "2"), consume(9), page(9, 2, "1", "2"), consume(10, 2), page(10, 2))
 
     assert verdict.anomalies == []
@@ -114,7 +123,7 @@ def test_a_cursor_that_is_not_the_end_of_its_page_shows_as_a_loss_or_a_duplicate
     assert kinds(*sent("1", "2"), *too_near, consume(9, 1), page(9, 2, "2")) == ["duplicated"]
 
 
-def test_a_lost_produce_may_be_stored_or_not_or_later_and_once_an_attempt() -> None:
+def test_an_unanswered_produce_may_store_its_record_at_most_once() -> None:
     lost = [produce(0, "1"), {"lost": 0}]
     end = [consume(8, 0, final=True), page(8, 0)]
 
@@ -128,7 +137,7 @@ def test_a_lost_produce_may_be_stored_or_not_or_later_and_once_an_attempt() -> N
     assert kinds(*lost, produce(1, "1"), *again) == ["duplicated"]
 
 
-def test_two_acknowledged_attempts_stand_twice() -> None:
+def test_a_record_that_is_acknowledged_twice_must_be_delivered_twice() -> None:
     twice = [produce(0, "1"), {"ok": 0}, produce(1, "1"), {"ok": 1}]
 
     assert (
@@ -139,7 +148,7 @@ def test_two_acknowledged_attempts_stand_twice() -> None:
     ]
 
 
-def test_what_was_told_as_passed_excuses_so_many_records() -> None:
+def test_a_reported_skip_excuses_only_as_many_records_as_it_counts() -> None:
     def passed(count: object) -> list[str]:
         return kinds(*sent("1", "2", "3"), consume(9), page(9, 3, "3", skipped=count))
 
@@ -150,7 +159,9 @@ def test_what_was_told_as_passed_excuses_so_many_records() -> None:
 
 @pytest.mark.parametrize("others", [(), ("1",)], ids=["one stream", "two streams"])
 @pytest.mark.parametrize(("skipped", "expected"), [(1, Exit.BROKEN), (2, Exit.UNDETERMINED)])
-def test_a_record_before_the_first_cursor_takes_no_skip_from_a_later_one(others, skipped, expected):
+def test_a_skip_is_not_used_up_by_a_record_from_before_the_readers_first_cursor(
+    others, skipped, expected
+):
     lines = [produce(0, "early", key="other"), {"ok": 0}, consume(7, 1), page(7, 1)]
     lines += [produce(1, "1", "2"), {"ok": 1}, consume(8, 1), page(8, 3, skipped=skipped)]
     lines += [consume(9, 3, final=True), page(9, 3)]
@@ -160,7 +171,7 @@ def test_a_record_before_the_first_cursor_takes_no_skip_from_a_later_one(others,
     assert judged(*lines).exit() == expected
 
 
-def test_a_reader_who_comes_later_may_have_less_where_that_is_told() -> None:
+def test_a_later_reader_may_lack_the_records_that_its_pages_report_as_skipped() -> None:
     early = [*sent("1", "2", "3"), consume(7), page(7, 3, "1", "2", "3")]
 
     assert kinds(*early, consume(8), page(8, 3, "3", skipped=2)) == []
@@ -168,13 +179,13 @@ def test_a_reader_who_comes_later_may_have_less_where_that_is_told() -> None:
     assert kinds(*early, consume(8), page(8, 3, "3", skipped=1)) == ["lost"]
 
 
-def test_a_reader_who_went_out_early_and_comes_back_late_may_have_more() -> None:
+def test_a_slow_read_may_return_records_that_an_overlapping_read_skipped() -> None:
     late = [consume(8), consume(9), page(9, 3, "3", skipped=2), page(8, 3, "1", "2", "3")]
 
     assert kinds(*sent("1", "2", "3"), *late) == []
 
 
-def test_streams_with_gaps_that_were_told_are_compared_by_order_alone() -> None:
+def test_readers_with_reported_skips_must_still_agree_on_the_order() -> None:
     open_ones = [produce(0, "1"), produce(1, "2"), produce(2, "3")]
     first = [consume(7), page(7, 3, "1", "2", "3")]
 
@@ -183,7 +194,7 @@ def test_streams_with_gaps_that_were_told_are_compared_by_order_alone() -> None:
     assert kinds(*open_ones, *first, consume(8, "start", "1"), swapped) == ["reordered"]
 
 
-def test_a_cursor_from_before_the_history_is_a_place_of_its_own() -> None:
+def test_a_read_from_an_unknown_cursor_may_lack_earlier_records_but_not_reorder() -> None:
     verdict = judged(*sent("1", "2"), consume(9, [4, 4]), page(9, [4, 5], "2"))
 
     assert (verdict.anomalies, verdict.unplaced, verdict.unread) == ([], 1, 1)
@@ -192,7 +203,7 @@ def test_a_cursor_from_before_the_history_is_a_place_of_its_own() -> None:
 
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
 @pytest.mark.parametrize(("values", "lost"), [("123", []), ("12", ["3"])])
-def test_a_last_reading_from_a_strange_cursor_leaves_open_what_was_sent_before(
+def test_a_final_read_from_an_unknown_cursor_leaves_earlier_records_undecided(
     delivery: str, values: str, lost: list[str]
 ) -> None:
     header, *lines = whole(
@@ -208,7 +219,9 @@ def test_a_last_reading_from_a_strange_cursor_leaves_open_what_was_sent_before(
 
 
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
-def test_a_last_reading_from_a_strange_cursor_shows_what_was_sent_later(delivery: str) -> None:
+def test_a_final_read_from_an_unknown_cursor_must_have_the_records_sent_later(
+    delivery: str,
+) -> None:
     header, *lines = whole(
         *sent("0", "1"),
         *(consume(7, 1, final=True), page(7, 2, "1")),
@@ -220,31 +233,31 @@ def test_a_last_reading_from_a_strange_cursor_shows_what_was_sent_later(delivery
     assert [each.text[:3] for each in verdict.anomalies] == ["'2'"]
 
 
-def test_a_record_that_is_told_as_lost_is_not_counted_as_open() -> None:
+def test_a_lost_record_is_not_also_counted_as_undecided() -> None:
     verdict = judged(*sent("1", "2"), consume(9), page(9, 1, "2"))
 
     assert ([each.kind for each in verdict.anomalies], verdict.unread) == (["lost"], 0)
 
 
-def test_whoever_is_given_records_again_is_told_how_to_say_that_this_is_promised(golden) -> None:
+def test_a_duplicate_comes_with_advice_to_declare_at_least_once_delivery(golden) -> None:
     (note,) = judged(*sent("1"), consume(8), page(8, 1, "1"), consume(9, 1), page(9, 2, "1")).notes
 
     golden("conform history", note, '"delivery"', '"at-least-once"')
 
 
 def committed(number: int, cursor: int, frontend: str, outcome: str = "ok") -> list[Line]:
-    """A commit, and its end."""
+    """Return the two lines of a call that commits `cursor` at a frontend."""
     call = {"invoke": number, "client": "c", "op": "commit", "group": "g", "topic": "t"}
     return [{**call, "stream": "0", "cursor": cursor, "frontend": frontend}, {outcome: number}]
 
 
 def asked(number: int, cursor: int | None, frontend: str) -> list[Line]:
-    """A group asks for its position, and is answered this."""
+    """Return the two lines of a call in which a frontend reports `cursor` as the position."""
     call = {"invoke": number, "client": "c", "op": "committed", "group": "g", "topic": "t"}
     return [{**call, "stream": "0", "frontend": frontend}, {"ok": number, "cursor": cursor}]
 
 
-def test_a_position_is_one_that_was_committed_and_not_behind_the_own_one() -> None:
+def test_a_position_must_be_committed_and_not_older_than_the_nodes_own_last_commit() -> None:
     two = [*committed(1, 3, "f1"), *committed(2, 5, "f1")]
 
     assert kinds(*two, *asked(3, 5, "f1"), *asked(4, 3, "f2"), *asked(5, None, "f2")) == []
@@ -254,7 +267,7 @@ def test_a_position_is_one_that_was_committed_and_not_behind_the_own_one() -> No
     assert kinds(*two, *committed(3, 3, "f2", "lost"), *asked(4, 3, "f1")) == []
 
 
-def test_fields_that_the_format_does_not_know_are_left_alone() -> None:
+def test_unknown_fields_are_ignored() -> None:
     more = {"time": 1.5, "process": 3, "headers": {"a": None}, "f": "send"}
     lines = [*sent("1"), consume(9), page(9, 1, "1")]
     told = [{**line, **more} for line in lines]
@@ -289,7 +302,7 @@ def test_a_reading_from_offset_0_begins_at_the_beginning(origin: Any) -> None:
         "null-keys-over-two-partitions",
     ],
 )
-def test_a_record_that_was_lost_is_told_with_what_shows_it(
+def test_a_lost_record_is_reported_once_with_its_evidence(
     name: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert run(["conform", "history", str(DATA / f"{name}.jsonl")]) == Exit.BROKEN
@@ -310,11 +323,11 @@ def test_records_without_a_key_have_no_order_where_the_header_says_so(tmp_path: 
 
 
 def final(number: int, origin: Any, stream: str = "0") -> list[Line]:
-    """A reading to the end asks for more at a place, and there is none."""
+    """Return the lines of a final read from the cursor `origin` that gets an empty page."""
     return [consume(number, origin, stream, final=True), page(number, origin)]
 
 
-def test_what_a_reading_to_the_end_has_no_more_was_lost() -> None:
+def test_a_delivered_record_that_a_final_read_lacks_is_lost() -> None:
     early = [*sent("1", "2", "3"), consume(7), page(7, 3, "1", "2", "3")]
 
     assert kinds(*early, *final(8, 0)) == ["lost"] * 3
@@ -332,7 +345,7 @@ def test_an_empty_page_is_not_the_end_where_the_reading_goes_on() -> None:
     assert kinds(*early, *on, *final(10, 3), *final(11, 0)) == ["lost"] * 3
 
 
-def test_a_reading_that_did_not_come_to_the_end_leaves_open_what_it_did_not_get_to(golden) -> None:
+def test_an_unfinished_final_read_leaves_the_remaining_records_undecided(golden) -> None:
     early = [*sent("1", "2"), consume(7), page(7, 2, "1", "2")]
     begun = [consume(8, final=True), page(8, 1, "1")]
 
@@ -345,14 +358,14 @@ def test_a_reading_that_did_not_come_to_the_end_leaves_open_what_it_did_not_get_
     assert judged(*early, *other, *begun).unread == 1
 
 
-def test_what_another_record_came_to_stand_for_was_lost() -> None:
+def test_a_record_that_is_replaced_by_a_later_one_is_lost() -> None:
     early = [*sent("1", "2"), consume(7), page(7, 2, "1", "2"), produce(8, "3"), {"ok": 8}]
 
     assert kinds(*early, consume(9), page(9, 2, "1", "3"), *final(10, 2)) == ["lost"]
     assert set(kinds(*early, consume(9), page(9, 3, "1", "3", "2"))) == {"reordered"}
 
 
-def test_a_cursor_from_outside_has_before_it_only_what_was_sent_before() -> None:
+def test_an_unknown_cursor_excuses_only_records_sent_before_its_read() -> None:
     late = [consume(7, 40, final=True), page(7, 40), *sent("1", "2")]
 
     assert kinds(*late, consume(8, 40), page(8, 41, "2")) == ["lost"]
@@ -361,10 +374,11 @@ def test_a_cursor_from_outside_has_before_it_only_what_was_sent_before() -> None
 
 
 @pytest.mark.slow
-def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> None:
+def test_random_histories_get_the_same_verdict_as_a_brute_force_search() -> None:
     found = [compared(seed) for seed in range(1_500)]
 
     assert [(each.mistake, each.lines) for each in found if each.mistake] == []
+    # The sample must be varied: each shape and each damage reaches the verdicts that it can.
     assert {(each.shape, each.said) for each in found} == {
         (shape, said) for shape in SHAPES for said in ("sound", "open", "broken")
     } - {("nothing succeeds", "sound")}
@@ -376,7 +390,7 @@ def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> N
 
 @pytest.mark.slow
 @sample_and_sweep("seeds", range(300), range(2_000))
-def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing(seeds) -> None:
+def test_redelivery_after_a_split_passes_and_a_real_loss_does_not(seeds) -> None:
     for seed in seeds:
         lines, is_lost = SplitTopic(seed).history()
         verdict = judge_history(parse_events(iter(enumerate(lines, 1))))
@@ -387,7 +401,7 @@ def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing
 @pytest.mark.slow
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
 @sample_and_sweep("seeds", range(60), range(500))
-def test_what_retention_took_is_not_lost_where_readers_are_told(seeds, delivery: str) -> None:
+def test_expired_records_are_not_lost_if_pages_report_the_skip(seeds, delivery: str) -> None:
     for seed in (*seeds, 2517, 5073):
         cluster = Cluster(seed, shape="duplicates with expiry")
         header, *lines = cluster.history()
@@ -399,7 +413,7 @@ def test_what_retention_took_is_not_lost_where_readers_are_told(seeds, delivery:
 
 
 def written(path: Path, *lines: object) -> str:
-    """A file of lines."""
+    """Write these values to a file as JSON lines, and return its path."""
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
     return str(path)
 
@@ -414,11 +428,11 @@ def written(path: Path, *lines: object) -> str:
         ([], Exit.NOTHING),
     ],
 )
-def test_a_history_ends_with_its_code(tmp_path: Path, lines: list[Line], code: Exit) -> None:
+def test_each_verdict_has_its_exit_code(tmp_path: Path, lines: list[Line], code: Exit) -> None:
     assert run(["conform", "history", written(tmp_path / "h", *whole(*lines))]) == code
 
 
-def test_an_anomaly_is_told_with_its_line_and_reader_and_at_most_ten_times(
+def test_the_report_lists_at_most_ten_anomalies_with_their_lines_and_readers(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     strangers = page(9, 12, *(f"x{number}" for number in range(12)))
@@ -517,7 +531,7 @@ def test_a_file_that_is_no_text_or_no_json_is_refused_in_one_line(
     assert error.count("\n") == 1
 
 
-def test_what_a_terminal_would_obey_is_told_escaped(
+def test_terminal_control_characters_are_escaped_in_the_report(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     strange = {**consume(9), "topic": "\x1b[2J"}
@@ -529,7 +543,7 @@ def test_what_a_terminal_would_obey_is_told_escaped(
     assert "\x1b" not in out
 
 
-def test_one_record_that_was_not_read_is_told_as_one(
+def test_one_undecided_record_is_reported_in_the_singular(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     run(["conform", "history", written(tmp_path / "h", *whole(*sent("1"), consume(9), page(9, 0)))])

@@ -1,4 +1,13 @@
-"""Nothing in the logs of Kafka's tools or in Jepsen's histories is left out without a word."""
+"""Tests that no event of a Kafka or Jepsen log is silently ignored, however it was collected.
+
+An *envelope* is what a log collector, such as Docker or journald, puts around a line. Exit code 0
+is a pass, 1 a failure, 2 bad input, and 3 undecided.
+
+For Kafka, `SENT` is a producer's log of the four records in `ALL`, and `consumer_log(records,
+page_sizes, start_time)` is a consumer's. For Jepsen, `THREE` stores the values 0 to 2 at the
+offsets 0 to 2 of key 7, `polled` reads `[offset value]` pairs, and `ops` takes entries of the form
+"PROCESS TYPE FUNCTION VALUE".
+"""
 
 import json
 from pathlib import Path
@@ -24,7 +33,9 @@ from tests.support.foreign_histories import consumer_log, written
 
 LOGS = Path(__file__).parents[2] / "data" / "histories" / "logs"
 READ = polled(1, "[0 0] [1 1] [2 2]")
+"""A Jepsen poll that gets all records of `THREE`."""
 SEEN = consumer_log(ALL, [2], 0)
+"""The log of a Kafka consumer that gets all records of `SENT`."""
 
 
 @pytest.fixture
@@ -60,7 +71,7 @@ def judge(tmp_path, capsys):
         ("warning-begins-with-brace.log", set()),
     ],
 )
-def test_a_reported_log_has_its_right_answer(judge, names, kinds):
+def test_each_stored_sample_log_has_its_expected_anomalies(judge, names, kinds):
     assert judge(*(LOGS / each for each in names.split()))[:2] == (bool(kinds), kinds)
 
 
@@ -76,10 +87,11 @@ def test_generated_histories_have_the_verdict_of_the_oracle_in_any_log(tmp_path,
             assert each.is_right(code), (seed, each.tool, each.form)
             assert code or each.native != "broken" or each.reason, (seed, each.tool)
             rights.add((each.tool, each.right))
+    # Both tools have occurred with each of the three verdicts.
     assert len(rights) == 6
 
 
-def test_records_of_an_earlier_test_are_the_reason_to_pass_what_a_release_blamed(tmp_path):
+def test_records_left_by_an_earlier_test_are_not_anomalies(tmp_path):
     _, logs = generated(1209)
 
     assert (run(["judge", *logs.arguments(tmp_path)]), logs.native) == (0, "sound")
@@ -98,13 +110,13 @@ def test_an_operation_of_an_unknown_kind_is_named_and_does_not_pass(judge, ends)
     send = ops(*(f"5 {each} SEND [[:send 7 [3 3]]]" for each in ends))
 
     for poll in (READ, polled(1, "[0 0] [1 1] [2 2] [3 3]")):
-        code, _, said = judge(THREE + send + poll)
-        assert (code, "line 7: SEND is no operation" in said) == (3, True)
+        code, _, output = judge(THREE + send + poll)
+        assert (code, "line 7: SEND is no operation" in output) == (3, True)
     assert judge(THREE + send + polled(1, "[0 0] [2 2]"))[:2] == (1, {"lost"})
 
 
 @pytest.mark.parametrize(
-    ("more", "right"),
+    ("more", "expected"),
     [
         (ops('"c1" invoke poll [[:poll]]', '"c1" ok poll [[:poll {7 [[3 9]]}]]'), 1),
         (ops("2 invoke send [[:poll]]", "2 ok send [[:poll {7 [[3 9]]}]]"), 1),
@@ -126,8 +138,8 @@ def test_an_operation_of_an_unknown_kind_is_named_and_does_not_pass(judge, ends)
         "none",
     ],
 )
-def test_every_send_and_poll_is_judged_or_refused(judge, more, right):
-    assert judge(THREE + READ + more)[0] == right
+def test_every_send_and_poll_is_judged_or_refused(judge, more, expected):
+    assert judge(THREE + READ + more)[0] == expected
 
 
 def test_a_transaction_without_a_poll_is_no_empty_poll(judge):
@@ -153,6 +165,7 @@ def test_a_transaction_without_a_poll_is_no_empty_poll(judge):
 )
 def test_offsets_and_times_settle_the_order_whoever_reads(judge, entries, kinds):
     def text(at, entry):
+        """Expand "[OFFSET VALUE]" to a poll, and "PROCESS TYPE VALUE" to an entry of a send."""
         if entry.startswith("["):
             return polled(10 + at, entry)
         process, kind, value = entry.split(maxsplit=2)
@@ -170,10 +183,11 @@ def test_a_producer_that_is_told_a_lower_offset_later_shows_a_reordering(judge):
 def test_records_where_no_producer_wrote_pass_only_in_a_topic_that_was_used(judge):
     other_partition = SEEN.replace('"partition": 0', '"partition": 1')
     other_topic = SEEN.replace('"t"', '"u"')
+    # A killed producer's log lacks its last event, `shutdown_complete`.
     used, killed = producer(stored("3", 3)), SENT.rsplit("{", 1)[0]
 
-    code, _, said = judge(SENT, SEEN, other_partition)
-    assert (code, "t-1 delivered 4 records" in said) == (3, True)
+    code, _, output = judge(SENT, SEEN, other_partition)
+    assert (code, "t-1 delivered 4 records" in output) == (3, True)
     for sent in (used, killed):
         assert [judge(sent, SEEN, each)[0] for each in (other_partition, other_topic)] == [0, 3]
 
@@ -184,27 +198,27 @@ def test_records_of_an_earlier_test_must_not_come_twice_either(judge):
     assert judge(producer(stored("3", 3)), twice)[:2] == (1, {"duplicated"})
 
 
-@pytest.mark.parametrize(("time", "right"), [(0, 3), (200, 0)])
-def test_a_consumer_goes_on_only_from_one_that_read_before_it(judge, time, right):
+@pytest.mark.parametrize(("time", "expected"), [(0, 3), (200, 0)])
+def test_a_consumer_can_take_over_only_from_one_that_read_earlier(judge, time, expected):
     first, rest = consumer_log(ALL[:2], [2], 100), consumer_log(ALL[2:], [2], time)
 
-    assert judge("--complete", SENT, first, rest)[0] == right
+    assert judge("--complete", SENT, first, rest)[0] == expected
 
 
 @pytest.mark.parametrize("options", [[], ["--kind=kafka"]])
 @pytest.mark.parametrize("text", ['{"name": "record_dat", "topic": "t", "value": "9"}\n', "a\n"])
 def test_a_log_without_an_event_is_named(judge, text, options):
-    code, _, said = judge(SENT, SEEN, text, *options)
+    code, _, output = judge(SENT, SEEN, text, *options)
 
-    assert (code, "2.log" in said) == (2, True)
+    assert (code, "2.log" in output) == (2, True)
 
 
 def test_a_consumer_that_shows_no_records_is_told_to_be_verbose(judge):
     folder = LOGS.parents[1] / "other-tools"
 
-    code, _, said = judge(folder / "producer.log", folder / "quiet.log")
+    code, _, output = judge(folder / "producer.log", folder / "quiet.log")
 
-    assert (code, "--verbose" in said) == (2, True)
+    assert (code, "--verbose" in output) == (2, True)
 
 
 @pytest.mark.parametrize("envelope", ENVELOPES)
@@ -224,9 +238,9 @@ def test_a_damaged_event_is_refused_in_any_envelope(judge, envelope, line):
     lines = [("c-1", each) for each in (*SEEN.splitlines(), line)]
     log = collected(Random(0), envelope, lines)
 
-    code, _, said = judge(SENT, log)
+    code, _, output = judge(SENT, log)
 
-    assert (code, f"1.log, line {len(log.splitlines())}" in said) == (2, True)
+    assert (code, f"1.log, line {len(log.splitlines())}" in output) == (2, True)
 
 
 @pytest.mark.parametrize("spelled", [edn, json.dumps])
@@ -237,9 +251,9 @@ def test_a_damaged_operation_in_a_log_is_refused(judge, envelope, spelled):
     damaged = [lines[0][:28], lines[0].replace("process", "p")]
     damaged += [many_keys(1).splitlines()[0].replace('"', each) for each in ("'", '""')]
 
-    for more, right in (([], 0), *(([each], 2) for each in damaged)):
+    for more, expected in (([], 0), *(([each], 2) for each in damaged)):
         log = collected(Random(1), envelope, [("c-1", each) for each in lines + more])
-        assert judge(f"starting\n{log}")[0] == right
+        assert judge(f"starting\n{log}")[0] == expected
 
 
 @pytest.mark.slow_except(every=4)
@@ -253,9 +267,9 @@ def test_a_foreign_line_changes_neither_the_kind_nor_the_verdict(judge, line):
 
 
 def test_a_file_with_the_logs_of_two_tools_is_refused(judge):
-    code, _, said = judge(SENT + SEEN + THREE)
+    code, _, output = judge(SENT + SEEN + THREE)
 
-    assert (code, "several tools" in said) == (2, True)
+    assert (code, "several tools" in output) == (2, True)
 
 
 @pytest.mark.parametrize("envelope", sorted(ENVELOPES.keys() - NAMELESS))

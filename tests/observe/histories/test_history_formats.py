@@ -1,4 +1,10 @@
-"""What other tools write down about their clients is judged as a native history is."""
+"""Tests that the logs of Kafka's tools and of Jepsen get the verdicts of a native history.
+
+A *story* is a random run with sends, an early reader and a late reader, which can be written in any
+format. `consumer_log(records, page_sizes, start_time)` is a Kafka consumer's log. In Jepsen's EDN,
+`[:send 7 [3 9]]` stores the value 9 at offset 3 of key 7, and a poll returns `[offset value]`
+pairs.
+"""
 
 import json
 import os
@@ -26,12 +32,12 @@ from tests.support.sampling import sample_and_sweep
 
 
 def judged(*arguments: object) -> int:
-    """The exit code of a judgement."""
+    """Run `conform history` with these arguments, and return its exit code."""
     return run(["conform", "history", *map(str, arguments)])
 
 
 def files(folder: Path, told: Story) -> dict[str, list[object]]:
-    """A story in each format, with the arguments that judge it."""
+    """Write a story in each format, and return the command's arguments for each."""
     entries = operations(told)
     texts = {
         "native": native(told),
@@ -85,7 +91,7 @@ def test_a_story_has_the_same_verdict_in_every_format(
 
 
 def producer(*events: dict[str, object]) -> str:
-    """The log of a producer that ended well."""
+    """Return the log of a Kafka producer that logs these events and shuts down cleanly."""
     return written(
         [
             {"name": "startup_complete"},
@@ -96,12 +102,12 @@ def producer(*events: dict[str, object]) -> str:
 
 
 def stored(value: str, offset: int, **more: object) -> dict[str, object]:
-    """A send that ended well."""
+    """Return a Kafka producer's event for a send that was acknowledged at this offset."""
     return {"name": "producer_send_success", "value": value, "offset": offset, **more}
 
 
-def saw(folder: Path, sent: str, *consumers: str, options: tuple[str, ...] = ()) -> int:
-    """The verdict over a producer and some consumers."""
+def judge_kafka(folder: Path, sent: str, *consumers: str, options: tuple[str, ...] = ()) -> int:
+    """Return the exit code for a producer's log (`sent`) and the logs of some consumers."""
     paths = [folder / f"{number}.log" for number in range(len(consumers) + 1)]
     for path, text in zip(paths, (sent, *consumers), strict=True):
         path.write_text(text)
@@ -109,16 +115,18 @@ def saw(folder: Path, sent: str, *consumers: str, options: tuple[str, ...] = ())
 
 
 SENT = producer(*(stored(str(at), at) for at in range(4)))
+"""A producer's log in which the values "0" to "3" are acknowledged at the offsets 0 to 3."""
 ALL = [(at, str(at)) for at in range(4)]
+"""The records of `SENT` as (offset, value) pairs."""
 
 
-def test_a_consumer_that_goes_on_from_a_committed_offset_is_given_records_again(
+def test_a_restarted_consumer_may_get_records_again(
     tmp_path: Path,
 ) -> None:
     first, second = consumer_log(ALL[:3], [2], 0), consumer_log(ALL[1:], [2], 100)
 
-    assert saw(tmp_path, SENT, first, second) == Exit.OK
-    assert saw(tmp_path, SENT, first + second) == Exit.OK
+    assert judge_kafka(tmp_path, SENT, first, second) == Exit.OK
+    assert judge_kafka(tmp_path, SENT, first + second) == Exit.OK
 
 
 def test_a_pipe_is_read_from_its_first_byte(tmp_path):
@@ -132,10 +140,10 @@ def test_a_pipe_is_read_from_its_first_byte(tmp_path):
         assert judged("--complete", tmp_path / "p", f"/dev/fd/{out}", tmp_path / "c") == Exit.BROKEN
 
 
-def test_a_consumer_that_goes_back_without_a_rebalance_delivers_again(
+def test_going_back_without_a_rebalance_is_a_duplicate(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert saw(tmp_path, SENT, consumer_log([*ALL[:3], *ALL[1:]], [2], 0)) == Exit.BROKEN
+    assert judge_kafka(tmp_path, SENT, consumer_log([*ALL[:3], *ALL[1:]], [2], 0)) == Exit.BROKEN
     said = capsys.readouterr().out
     assert (
         "line 9 of 1.log: duplicated: '1' at offset 1 in t-0 (sent by a producer on line 3 of 0.log"
@@ -143,22 +151,24 @@ def test_a_consumer_that_goes_back_without_a_rebalance_delivers_again(
     )
 
 
-def test_what_nobody_read_stays_open_unless_everything_was_read(
+def test_unread_records_are_undecided_and_with_the_option_complete_lost(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     for some in (ALL[:3], ALL[1:], []):
-        assert saw(tmp_path, SENT, consumer_log(some, [2], 0)) == Exit.UNDETERMINED
+        assert judge_kafka(tmp_path, SENT, consumer_log(some, [2], 0)) == Exit.UNDETERMINED
         golden("conform history", capsys.readouterr().out, "--complete")
         log = consumer_log(some, [2], 0)
-        assert saw(tmp_path, SENT, log, options=("--complete",)) == Exit.BROKEN
+        assert judge_kafka(tmp_path, SENT, log, options=("--complete",)) == Exit.BROKEN
 
 
-def test_a_log_that_became_shorter_lost_what_an_earlier_reader_was_given(tmp_path: Path) -> None:
+def test_a_later_consumer_that_stops_early_shows_a_loss_unless_another_takes_over(
+    tmp_path: Path,
+) -> None:
     first, second = consumer_log(ALL, [2], 0), consumer_log(ALL[:2], [2], 100)
     rest = consumer_log(ALL[2:], [2], 200)
 
-    assert saw(tmp_path, SENT, first, second, options=("--complete",)) == Exit.BROKEN
-    assert saw(tmp_path, SENT, first, second, rest, options=("--complete",)) == Exit.OK
+    assert judge_kafka(tmp_path, SENT, first, second, options=("--complete",)) == Exit.BROKEN
+    assert judge_kafka(tmp_path, SENT, first, second, rest, options=("--complete",)) == Exit.OK
 
 
 def test_an_error_and_a_killed_producer_may_have_stored_their_records(
@@ -168,39 +178,45 @@ def test_an_error_and_a_killed_producer_may_have_stored_their_records(
     seen = consumer_log([*ALL, (4, "9")], [2], 0)
     failed = producer(*(stored(str(at), at) for at in range(4)), error)
 
-    assert saw(tmp_path, failed, seen) == Exit.OK
-    assert saw(tmp_path, failed, consumer_log(ALL, [2], 0), options=("--complete",)) == Exit.OK
-    assert saw(tmp_path, SENT, seen) == Exit.BROKEN
+    assert judge_kafka(tmp_path, failed, seen) == Exit.OK
+    assert (
+        judge_kafka(tmp_path, failed, consumer_log(ALL, [2], 0), options=("--complete",)) == Exit.OK
+    )
+    assert judge_kafka(tmp_path, SENT, seen) == Exit.BROKEN
     golden("conform history", capsys.readouterr().out, "'9'")
-    assert saw(tmp_path, SENT, seen, options=("--complete",)) == Exit.BROKEN
+    assert judge_kafka(tmp_path, SENT, seen, options=("--complete",)) == Exit.BROKEN
     assert "; 1 phantom" in capsys.readouterr().out
+    # A killed producer's log lacks its last event, `shutdown_complete`.
     killed = SENT.rsplit("{", 1)[0]
-    assert saw(tmp_path, killed, seen) == Exit.OK
+    assert judge_kafka(tmp_path, killed, seen) == Exit.OK
     golden("conform history", capsys.readouterr().out, "0.log")
 
 
-def test_without_acknowledgements_nothing_is_lost_and_nothing_is_shown(tmp_path: Path) -> None:
+def test_a_run_without_acknowledgements_is_undecided(tmp_path: Path) -> None:
     unacknowledged = producer(*(stored(str(at), -1) for at in range(4)))
 
     some = consumer_log(ALL[::2], [2], 0)
-    assert saw(tmp_path, unacknowledged, some, options=("--complete",)) == Exit.UNDETERMINED
+    assert judge_kafka(tmp_path, unacknowledged, some, options=("--complete",)) == Exit.UNDETERMINED
 
 
-def test_producers_that_count_alike_are_told_apart_by_offsets(
+def test_equal_values_of_two_producers_are_distinguished_by_their_offsets(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     both = producer(stored("0", 0), stored("1", 2)) + producer(stored("0", 1), stored("1", 3))
     log = [(0, "0"), (1, "0"), (2, "1"), (3, "1")]
 
-    assert saw(tmp_path, both, consumer_log(log, [2], 0)) == Exit.OK
-    assert saw(tmp_path, both, consumer_log([log[0], *log[2:]], [2], 0)) == Exit.BROKEN
+    assert judge_kafka(tmp_path, both, consumer_log(log, [2], 0)) == Exit.OK
+    assert judge_kafka(tmp_path, both, consumer_log([log[0], *log[2:]], [2], 0)) == Exit.BROKEN
     assert "lost: '0' at offset 1 in t-0" in capsys.readouterr().out
 
 
 def test_an_offset_with_another_record_than_the_acknowledged_one_is_a_loss(tmp_path: Path) -> None:
     late = producer(stored("new", 3))
 
-    assert saw(tmp_path, SENT + late, consumer_log([*ALL[:3], (3, "new")], [2], 0)) == Exit.BROKEN
+    assert (
+        judge_kafka(tmp_path, SENT + late, consumer_log([*ALL[:3], (3, "new")], [2], 0))
+        == Exit.BROKEN
+    )
 
 
 def test_lines_that_are_missing_in_a_log_are_no_lost_records(
@@ -208,16 +224,16 @@ def test_lines_that_are_missing_in_a_log_are_no_lost_records(
 ) -> None:
     lines = consumer_log(ALL, [4], 0).splitlines(keepends=True)
 
-    assert saw(tmp_path, SENT, "".join([*lines[:4], *lines[5:]])) == Exit.USAGE
+    assert judge_kafka(tmp_path, SENT, "".join([*lines[:4], *lines[5:]])) == Exit.USAGE
     golden("conform history", capsys.readouterr().err)
 
 
-def test_what_a_tool_logs_between_its_events_is_passed_over(
+def test_other_text_between_events_is_ignored(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     noisy = "SLF4J: no provider\r\n\r\n" + consumer_log(ALL, [2], 0).replace("\n", "\r\n")
 
-    assert saw(tmp_path, "\ufeff" + SENT, noisy + '{"timestamp": 1') == Exit.OK
+    assert judge_kafka(tmp_path, "\ufeff" + SENT, noisy + '{"timestamp": 1') == Exit.OK
     golden("conform history", capsys.readouterr().out, "1.log")
 
 
@@ -236,7 +252,7 @@ def test_what_a_tool_logs_between_its_events_is_passed_over(
 def test_logs_that_say_too_little_are_refused_in_one_line(
     tmp_path: Path, texts: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    assert saw(tmp_path, *texts) == Exit.USAGE
+    assert judge_kafka(tmp_path, *texts) == Exit.USAGE
 
     error = capsys.readouterr().err
     golden("conform history", error)
@@ -306,33 +322,34 @@ THREE = ops(
         for entry in (f"0 invoke send [[:send 7 {at}]]", f"0 ok send [[:send 7 [{at} {at}]]]")
     )
 )
+"""Jepsen operations that store the values 0, 1 and 2 at the offsets 0, 1 and 2 of key 7."""
 
 
 def polled(process: int, pairs: str, more: str = "") -> str:
-    """A poll of key 7."""
+    """Return a successful Jepsen poll of key 7 that gets these `[offset value]` pairs."""
     return ops(
         f"{process} invoke poll [[:poll]]", f"{process} ok poll [[:poll {{7 [{pairs}]}}]]{more}"
     )
 
 
-def saw_operations(folder: Path, text: str) -> int:
-    """The verdict over a history."""
+def judge_edn(folder: Path, text: str) -> int:
+    """Return the exit code for a Jepsen history in EDN."""
     (folder / "history.edn").write_text(text, newline="")
     return judged(folder / "history.edn")
 
 
-def test_a_process_goes_on_where_its_last_poll_ended_unless_it_was_moved(tmp_path: Path) -> None:
+def test_a_gap_between_polls_is_a_loss_unless_the_position_may_have_moved(tmp_path: Path) -> None:
     gap = THREE + polled(1, "[0 0]") + polled(1, "[2 2]") + polled(2, "[0 0] [1 1] [2 2]")
     subscribed = ops("1 invoke subscribe [7]", "1 ok subscribe [7]")
     moved = polled(1, "[0 0]", ", :rebalance-log [{:keys [7]}]")
     failed = ops("1 invoke poll [[:poll]]", "1 fail poll [[:poll]]")
 
-    assert saw_operations(tmp_path, gap) == Exit.BROKEN
-    assert saw_operations(tmp_path, subscribed + gap) == Exit.OK
-    assert saw_operations(tmp_path, gap.replace(polled(1, "[0 0]"), moved)) == Exit.OK
-    assert saw_operations(tmp_path, gap.replace(polled(1, "[2 2]"), failed)) == Exit.OK
+    assert judge_edn(tmp_path, gap) == Exit.BROKEN
+    assert judge_edn(tmp_path, subscribed + gap) == Exit.OK
+    assert judge_edn(tmp_path, gap.replace(polled(1, "[0 0]"), moved)) == Exit.OK
+    assert judge_edn(tmp_path, gap.replace(polled(1, "[2 2]"), failed)) == Exit.OK
     within = subscribed + THREE + polled(1, "[0 0] [2 2]") + polled(2, "[0 0] [1 1]")
-    assert saw_operations(tmp_path, within) == Exit.BROKEN
+    assert judge_edn(tmp_path, within) == Exit.BROKEN
 
 
 def test_an_operation_without_a_certain_end_may_have_happened(
@@ -341,23 +358,23 @@ def test_an_operation_without_a_certain_end_may_have_happened(
     whole = polled(1, "[0 0] [1 1] [2 2] [5 9]")
     asked = ops("4 invoke txn [[:send 7 9] [:poll]]")
     for end in ("", ops("4 info txn [[:send 7 9] [:poll]]")):
-        assert saw_operations(tmp_path, THREE + asked + end + whole) == Exit.OK
+        assert judge_edn(tmp_path, THREE + asked + end + whole) == Exit.OK
     refused = ops("4 fail txn [[:send 7 9] [:poll]]")
-    assert saw_operations(tmp_path, THREE + asked + refused + whole) == Exit.BROKEN
+    assert judge_edn(tmp_path, THREE + asked + refused + whole) == Exit.BROKEN
     assert (
         "phantom: '9' at offset 5 in key 7 (sent by process 4 on line 7)" in capsys.readouterr().out
     )
-    assert saw_operations(tmp_path, THREE + whole) == Exit.BROKEN
+    assert judge_edn(tmp_path, THREE + whole) == Exit.BROKEN
 
 
-def test_offsets_order_sends_that_overlap_and_time_those_that_do_not(tmp_path: Path) -> None:
+def test_only_overlapping_sends_may_be_stored_in_either_order(tmp_path: Path) -> None:
     begun = ["0 invoke send [[:send 7 0]]", "1 invoke send [[:send 7 1]]"]
     ended = ["0 ok send [[:send 7 [1 0]]]", "1 ok send [[:send 7 [0 1]]]"]
     read = polled(2, "[0 1] [1 0]")
 
-    assert saw_operations(tmp_path, ops(*begun, *ended) + read) == Exit.OK
+    assert judge_edn(tmp_path, ops(*begun, *ended) + read) == Exit.OK
     in_turn = ops(begun[0], ended[0], begun[1], ended[1])
-    assert saw_operations(tmp_path, in_turn + read) == Exit.BROKEN
+    assert judge_edn(tmp_path, in_turn + read) == Exit.BROKEN
 
 
 @pytest.mark.slow
@@ -377,8 +394,8 @@ def test_edn_is_read_however_it_is_printed(tmp_path: Path) -> None:
     ]
 
     for text in spellings:
-        assert saw_operations(tmp_path, text) == Exit.OK, text
-        assert saw_operations(tmp_path, text.replace("[1 1] [2 2]", "[2 2]")) == Exit.BROKEN, text
+        assert judge_edn(tmp_path, text) == Exit.OK, text
+        assert judge_edn(tmp_path, text.replace("[1 1] [2 2]", "[2 2]")) == Exit.BROKEN, text
 
 
 @pytest.mark.parametrize(("indent", "line"), [(None, 3), (2, 20)])
@@ -426,7 +443,7 @@ def test_a_file_that_is_given_twice_is_refused(
 def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
     tmp_path: Path, text: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    assert saw_operations(tmp_path, text) == Exit.USAGE
+    assert judge_edn(tmp_path, text) == Exit.USAGE
 
     error = capsys.readouterr().err
     golden("conform history", error)
@@ -462,7 +479,7 @@ def test_damaged_files_are_judged_or_refused_in_one_line(
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 @sample_and_sweep("seeds", range(25), range(150))
-def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
+def test_concurrent_processes_fail_the_check_exactly_if_records_were_lost(
     seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for seed in seeds:
@@ -478,14 +495,14 @@ def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 @sample_and_sweep("seeds", range(25), range(150))
-def test_a_group_that_is_rebalanced_is_blamed_for_losses_alone(
+def test_a_rebalanced_group_fails_the_check_exactly_if_records_were_lost(
     seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for seed in seeds:
         sent, *others = group_logs(Random(seed), gone)
         is_lost = gone and "success" in sent + others[0]
 
-        code = saw(tmp_path, sent, *others, options=("--complete",))
+        code = judge_kafka(tmp_path, sent, *others, options=("--complete",))
 
         assert (code == Exit.BROKEN) is bool(is_lost), (seed, capsys.readouterr().out)
-        assert gone or saw(tmp_path, sent, *others) in {Exit.OK, Exit.UNDETERMINED}
+        assert gone or judge_kafka(tmp_path, sent, *others) in {Exit.OK, Exit.UNDETERMINED}

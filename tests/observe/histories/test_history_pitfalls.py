@@ -1,4 +1,18 @@
-"""Kinds of histories that are easy to judge wrongly, each in several spellings."""
+"""Kinds of histories that are easy to judge wrongly, each in several spellings.
+
+A file name stands for a sample from `reported.tar.xz`. Exit code 0 is a pass, 1 a failure, 2 bad
+input, and 3 undecided.
+
+`produce(0, "a")` begins call 0. `{"ok": 0}` acknowledges it, `{"fail": 0}` refuses it, and
+`{"lost": 0}` leaves its outcome unknown. `consume(9, 2)` begins call 9, a read from cursor 2 (by
+default from the start). `page(9, 3, "c")` answers it with the record "c" and the next cursor, 3. A
+`final` read goes to the end after all produces. `whole` adds a header and a footer.
+
+For Kafka, `SENT` is a producer's log of the four records in `ALL`, and `consumer_log(records,
+page_sizes, start_time)` is a consumer's. For Jepsen, `THREE` stores the values 0 to 2 at the
+offsets 0 to 2 of key 7, `polled` reads `[offset value]` pairs, and `ops` takes entries of the form
+"PROCESS TYPE FUNCTION VALUE".
+"""
 
 import json
 import re
@@ -58,14 +72,17 @@ def judge(tmp_path, capsys):
 
 
 def lines_of(name):
+    """Return the parsed lines of a stored sample."""
     return [json.loads(line) for line in TEXTS[name].splitlines()]
 
 
 def kinds(report):
+    """Return the kinds of anomalies in a JSON report."""
     return {each["kind"] for each in report["anomalies"]}
 
 
 def readers(report):
+    """Return the (reader, node) pairs that saw an anomaly."""
     return {(seen["reader"], seen["node"]) for each in report["anomalies"] for seen in each["seen"]}
 
 
@@ -94,11 +111,12 @@ ROWS = {
     "chatty-p.log c.log": 0,
     "compose-p.log compose-c.log": 0,
 }
+"""The expected exit code for each list of samples and options."""
 
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("given", "right"), ROWS.items())
-def test_a_reported_history_has_its_right_answer_and_cites_no_clause(judge, given, right):
+def test_each_stored_sample_has_its_expected_verdict_and_cites_no_rule(judge, given, right):
     code, report = judge(*given.split())
 
     assert (code, kinds(report)) == (right, {"lost"} if right == 1 else set())
@@ -118,7 +136,7 @@ def without_cursors(lines, way):
 
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", [each for each in ROWS if each.endswith(".jsonl")])
-def test_another_spelling_has_the_same_verdict(judge, name):
+def test_the_verdict_is_the_same_with_other_formatting_fault_notes_or_no_cursors(judge, name):
     header, *events, footer = lines = lines_of(name)
     notes = [{"fault": "kill", "node": "m1"}, {"nemesis": "heal", "time": 3}, {"op": "pause"}]
     spellings = [
@@ -146,7 +164,7 @@ def test_a_summary_counts_how_the_calls_ended(judge, golden):
     assert "no anomaly" not in text
 
 
-def test_a_history_in_which_all_records_expired_unread_shows_nothing(judge, golden):
+def test_a_history_in_which_all_records_expired_unread_is_undecided(judge, golden):
     reading = [consume(8, final=True), page(8, 2, skipped=2)]
 
     code, report = judge(whole(*sent("1", "2"), *reading))
@@ -157,7 +175,9 @@ def test_a_history_in_which_all_records_expired_unread_shows_nothing(judge, gold
 
 @pytest.mark.parametrize("order", list(permutations(["m1", "m2", "m3"])))
 @pytest.mark.parametrize("is_one_client", [False, True])
-def test_blind_nodes_are_named_in_any_order(judge, order, is_one_client):
+def test_the_nodes_that_lack_records_are_named_in_any_order_of_the_final_reads(
+    judge, order, is_one_client
+):
     lines = lines_of("cluster-two-nodes-blind.jsonl")
     pairs = [(line, lines[at + 1]) for at, line in enumerate(lines) if line.get("final")]
     before = lines[: lines.index(pairs[0][0])]
@@ -172,13 +192,14 @@ def test_blind_nodes_are_named_in_any_order(judge, order, is_one_client):
 
 
 def final_polls(process, pairs):
+    """Return a Jepsen read of key 7 from its beginning: these records, then three empty polls."""
     assign = [f"{process} {kind} assign [7], :seek-to-beginning? true" for kind in ("invoke", "ok")]
     text = ops(*assign) + polled(process, pairs) + polled(process, "") * 3
     return text.replace(":f ", f':node "n{process}", :f ')
 
 
 @pytest.mark.parametrize("pairs", ["", "[0 0] [1 1]"])
-def test_a_blind_process_of_jepsen_is_named_in_any_order(judge, pairs):
+def test_the_jepsen_process_that_lacks_records_is_named_in_any_order(judge, pairs):
     for one, other in permutations([final_polls(1, "[0 0] [1 1] [2 2]"), final_polls(2, pairs)]):
         code, report = judge(THREE + one + other)
 
@@ -190,6 +211,7 @@ REFUSED = '{"name": "offsets_committed", "offsets": [], "success": false}\n'
 
 
 def before_shutdown(log, line):
+    """Insert a line before the last line of a Kafka log."""
     *lines, last = log.splitlines(keepends=True)
     return "".join([*lines, line, last])
 
@@ -310,7 +332,7 @@ def test_a_reading_that_may_not_have_ended_gets_no_advice_to_call_it_complete(ju
     assert "--complete" not in judge("one-final-poll-a.edn", form="text")[1]
 
 
-def test_unreported_retention_leaves_a_missing_beginning_open_and_nothing_else(judge):
+def test_unreported_retention_excuses_only_the_oldest_records(judge):
     lines = lines_of("one-node-retention.jsonl")
     assert '"retention": "unreported"' in judge(lines)[1]["notes"][0]
     lines[0]["retention"] = "unreported"
@@ -326,7 +348,7 @@ def test_unreported_retention_leaves_a_missing_beginning_open_and_nothing_else(j
         )
 
 
-def test_unreported_retention_may_overtake_a_reader_but_brings_no_record_back(judge):
+def test_retention_does_not_excuse_a_record_that_a_later_read_still_gets(judge):
     slow = [*sent("1", "2", "3"), consume(6), page(6, 1, "1"), consume(7, 1), page(7, 3, "3")]
     for values, right in (("3", 3), ("23", 1)):
         last = [consume(8, final=True), page(8, 3, *values), consume(9, 3, final=True), page(9, 3)]
@@ -355,6 +377,7 @@ def test_a_reported_skip_excuses_nothing_after_a_record_of_a_later_page(judge):
 
 def test_members_of_a_group_take_turns_without_knowing_their_cursors(judge):
     def turn(number, client, *values, **more):
+        """Return the lines in which a member reads without a cursor, and then commits."""
         commit = {"invoke": number, "client": client, "op": "commit", "group": "g", "topic": "t"}
         fetch = [consume(number, None, client=client, **more), page(number, number, *values)]
         return [*fetch, commit | {"stream": "0", "cursor": number}, {"ok": number}]
@@ -465,7 +488,7 @@ def test_a_huge_form_in_edn_is_refused(judge, golden):
     golden("conform history", error)
 
 
-def test_a_judge_that_gives_up_does_not_pass(judge, monkeypatch, golden):
+def test_a_check_that_exceeds_its_work_budget_is_undecided(judge, monkeypatch, golden):
     monkeypatch.setattr(Effort, "FREE", 3)
     monkeypatch.setattr(Effort, "PER_RECORD", 0)
 
@@ -484,7 +507,7 @@ def drawn(random, depth=0):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
+def test_the_streaming_parsers_agree_with_the_edn_and_json_libraries(tmp_path, seed):
     random, source = Random(seed), HistoryFile(tmp_path / "h", "h")
     values = [{"n": n, "v": drawn(random)} for n in range(random.randint(1, 9))]
     forms = "".join(

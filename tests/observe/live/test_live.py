@@ -1,4 +1,9 @@
-"""`conform live` against servers that behave and servers that do not, and the user's faults."""
+"""`conform live` against servers that behave and servers that do not, and the user's faults.
+
+`demo` runs a simulated cluster on the loopback, and G1 to G3 are generations of its client
+protocol. `live` runs the command, and returns its exit code, output and error output. Exit code 0
+is a pass, 1 a failure, 2 bad input, and 3 undecided.
+"""
 
 import asyncio
 import json
@@ -52,6 +57,7 @@ def against(capsys, tmp_path):
 
 
 def assert_refused(ended, *words):
+    """Assert a usage error of one line, which has these words and not the password."""
     code, out, err = ended
     assert (code, out, err.count("\n")) == (2, "", 1), err
     assert all(each in err for each in words), err
@@ -59,7 +65,7 @@ def assert_refused(ended, *words):
 
 
 def spy(monkeypatch, kind, name):
-    """The first arguments of each later call of a method."""
+    """Patch a method, and return a list that collects the first argument of each call."""
     original, calls = getattr(kind, name), []
     monkeypatch.setattr(
         kind, name, lambda self, *given: (calls.append(given[0]), original(self, *given))[1]
@@ -76,6 +82,7 @@ def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again
     generation, against, tmp_path, capsys, monkeypatch
 ):
     if generation == "G2":
+        # A G2 node is a G1 node that also answers `CLUSTER_STATE`, the API key 24.
         served = G1Session.handlers
 
         async def state(_):
@@ -172,6 +179,8 @@ def test_reconnecting_keeps_within_the_limit_of_logins(monkeypatch, golden):
 
 
 def says(*frames, is_endless=False):
+    """Return a server's handler that sends these bytes, and with `is_endless` zeros for ever."""
+
     async def answer(writer):
         writer.writelines(frames)
         while is_endless:
@@ -186,12 +195,12 @@ def says(*frames, is_endless=False):
     "answer",
     [
         says(),
-        says(b"\x15\x03\x03\0\2\2\n"),
+        says(b"\x15\x03\x03\0\2\2\n"),  # a TLS alert
         says(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
-        says(codec.with_length_prefix(b"\0\0\0\1\0\0\7")),
-        says(codec.with_length_prefix(b"\0\0\0\x09\0\0\0")),
-        says(b"\xff\xff\xff\xff", is_endless=True),
-        says(b"\0\0\xff\xff", is_endless=True),
+        says(codec.with_length_prefix(b"\0\0\0\1\0\0\7")),  # an invalid payload
+        says(codec.with_length_prefix(b"\0\0\0\x09\0\0\0")),  # an unknown correlation id
+        says(b"\xff\xff\xff\xff", is_endless=True),  # a frame of 4 GiB
+        says(b"\0\0\xff\xff", is_endless=True),  # a frame that arrives too slowly
         says(codec.error_frame(1, "rate_limit_exceeded")),
         says(codec.error_frame(0, "connection_limit_exceeded")),
         says(codec.error_frame(1, f"no\n\x1b[2J{SECRET}" + "x" * 9999)),
@@ -285,6 +294,7 @@ def produce_with(monkeypatch, error_of):
 def test_an_error_counts_as_not_stored_only_where_that_is_certain(
     generation, wanted, against, tmp_path, monkeypatch
 ):
+    """`wanted` gives each error's outcome for a batch with one key, and with several keys."""
     left = {several: list(wanted) for several in (False, True)}
 
     def error_of(records):
@@ -317,6 +327,7 @@ def test_an_error_in_an_ack_fails_its_append_although_a_later_ack_passes_it():
     async def answers():
         stream = ProducerStream(None)
         stream.under_way = {at: asyncio.get_running_loop().create_future() for at in range(4)}
+        # Kind 0 acknowledges the appends below `n`, and kind 1 says that the stream has moved.
         ack = {"kind": 0, "appends": 9}
         stream.on_push({**ack, "n": 0, "errors": []})
         stream.on_push({**ack, "n": 2, "errors": [{"sequence": 1, "reason": "sealed"}]})
@@ -324,10 +335,12 @@ def test_an_error_in_an_ack_fails_its_append_although_a_later_ack_passes_it():
         stream.on_push({**ack, "n": 3, "errors": []})
         return [each.done() and str(each.exception()) for each in stream.under_way.values()]
 
+    # "None" is a success, and False an append that is still unanswered.
     assert asyncio.run(answers()) == ["None", "sealed", "None", False]
 
 
 def is_marker(records):
+    """Return whether a batch is an end marker, which the run writes before its final reads."""
     return records[0].value.startswith(b"marker")
 
 
@@ -371,7 +384,7 @@ def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("generation", ["G1", "G3"])
-def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
+def test_a_topic_forgotten_at_a_restart_is_reported_as_the_likeliest_cause(
     generation, against, monkeypatch, tmp_path
 ):
     listed, known = RunningCluster.metadata, RunningCluster.known_ranges
@@ -406,7 +419,7 @@ def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
     assert re.search(r" 0 skipped by a reader, [1-9]\d* gone after it was read", out)
 
 
-def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(
+def test_an_invalid_frame_ends_the_run_with_a_complete_history(
     against, monkeypatch, tmp_path, golden
 ):
     async def nonsense(self, _):
@@ -425,6 +438,7 @@ def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(
 
 
 def fault_file(folder, tables, lasts=0.01):
+    """Write a fault file with these tables. Its node names would break a careless shell command."""
     path = folder / "faults.toml"
     path.write_text(f'nodes = ["n 1", "$(n2)"]\nevery = 0.01\nlasts = {lasts}\n{tables}')
     return path

@@ -1,6 +1,9 @@
 """`conform live --client`, with programs that behave and programs that do not.
 
 The broker is a folder, so nothing connects to the addresses. The guide tests a real Redis.
+
+A `quirk` makes the test's client program misbehave in one way. Exit code 0 is a pass, 1 a failure,
+2 bad input, and 3 undecided.
 """
 
 import asyncio
@@ -32,6 +35,7 @@ KILL = "do = 'touch down'\nundo = 'rm down'"
 
 
 def python(*words):
+    """Return the shell command that runs a Python script with these arguments."""
     return shlex.join([sys.executable, "-IS", *map(str, words)])
 
 
@@ -127,6 +131,7 @@ def test_extra_copies_are_started_during_a_pause_and_none_is_left(against, tmp_p
     run = Workload.run
 
     async def run_until_a_ninth_copy(self, _, **options):
+        """Keep the broker paused until the pool has grown beyond its usual eight copies."""
         stop = asyncio.Event()
         (tmp_path / "paused").touch()
         running = asyncio.create_task(run(self, stop, **options))

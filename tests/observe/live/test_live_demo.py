@@ -1,4 +1,9 @@
-"""`conform live --demo` over sockets and TLS, and the reports of a run."""
+"""`conform live --demo` over sockets and TLS, and the reports of a run.
+
+The demo is a simulated cluster, and `--wrong` seeds a defect into it. G1 to G3 are generations of
+its client protocol. `live` runs the command, and returns its exit code, output and error output.
+Exit code 0 is a pass, 1 a failure, 2 bad input, and 3 undecided.
+"""
 
 import json
 import os
@@ -32,6 +37,7 @@ FAILING = f"--demo --wrong D70 --seconds 1 --patience 0.3 --text '{MARKUP}'"
 
 
 def demo(capsys, folder, *arguments):
+    """Run the demo in simulated time, and return its exit code and its validated JSON report."""
     with simulated_time():
         code, out, _ = live(capsys, folder, "--demo", "--tls", "--format", "json", *arguments)
     report = json.loads(out)
@@ -143,6 +149,7 @@ def action(tmp_path_factory):
 
 
 SHOWN = MARKUP.partition(" \x1b")[0]
+"""The printable part of `MARKUP`, which every report has to show as plain text."""
 
 
 def parsed(html):

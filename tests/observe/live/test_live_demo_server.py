@@ -1,4 +1,8 @@
-"""The demo server answers as Malachi does, also in what `conform live` never asks."""
+"""The demo server answers as Malachi does, also in what `conform live` never asks.
+
+A `Wire` is a raw client connection. Its `ask` returns the fields of the response, or the error as a
+string. In a recorded conversation, ">" marks a frame that the client sent.
+"""
 
 import asyncio
 import signal
@@ -35,6 +39,7 @@ def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name, monkeyp
 
 
 def logged_in(stack, address, wait=None):
+    """Return a connection that has logged in, and that `stack` will close."""
     wire = stack.enter_context(closing(Wire(address, wait)))
     assert wire.ask(ApiKey.AUTH, user=None, password=None)["token"]
     return wire
@@ -66,6 +71,7 @@ def test_bad_frames_are_refused_as_the_real_node_refuses_them():
         assert wire.ask(ApiKey.CREATE_TOPIC, topic="a/b", bits=8) == "invalid_topic_name"
         assert wire.ask(ApiKey.PRODUCE, topic="none", records=[RECORD]) == "no_such_topic"
         assert wire.ask(ApiKey.COMMIT, topic="t", group="g", cursor="nonsense") == "invalid_cursor"
+        # A truncated request, and then the length of a frame above the limit of 16 MiB.
         wire.write(frames.with_length_prefix(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
         assert [wire.next(), wire.next(), wire.frame()] == [
             "malformed_request",
@@ -105,11 +111,13 @@ def g3():
 
 
 def routed(wire):
+    """Return the fields that name range 0 of the topic, with the current version of the routes."""
     version = wire.ask(ApiKey.TOPIC_ROUTES, topic="t")["version"]
     return {"topic": "t", "range": 0, "routes_version": version}
 
 
 def open_stream(wire, **changes):
+    """Ask for a producer stream to range 0, and return the response."""
     fields = {
         "codec": 0,
         "window_appends": 999,
@@ -121,6 +129,7 @@ def open_stream(wire, **changes):
 
 
 def append(wire, stream, sequence, flags=0):
+    """Append one record to a stream, and return the next frame from the server."""
     wire.send(
         ApiKey.APPEND, stream=stream, sequence=sequence, batch=[{"flags": flags, "record": RECORD}]
     )
@@ -134,6 +143,7 @@ def test_only_the_primary_opens_a_stream_and_a_gap_ends_it(g3):
     assert open_stream(primary, routes_version=1) == "stale_routes"
     opened = open_stream(primary)
     assert (opened["appends"], opened["bytes"]) == (64, 99)
+    # Sequence 0 has the tombstone flag, 1 is a normal append, and 3 skips a number.
     acks = [append(primary, opened["stream"], *each) for each in ((0, 1), (1,), (3,))]
     assert [(each["n"], [one["reason"] for one in each["errors"]]) for each in acks] == [
         (1, ["tombstone_unsupported"]),

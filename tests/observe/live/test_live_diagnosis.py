@@ -1,4 +1,7 @@
-"""The report of `conform live` divides the losses, names their cause, and marks them."""
+"""The report of `conform live` divides the losses, names their cause, and marks them.
+
+An *auditor* is a reader that reads the whole topic again when the run ends.
+"""
 
 from itertools import count
 
@@ -20,6 +23,7 @@ class Run:
         self._path, self._lines, self._seconds = folder / "run.jsonl", [], count()
 
     def _call(self, asked, outcome="ok", **answer):
+        """Add the two lines of a call that takes half a second."""
         at = next(self._seconds)
         self._lines.append({"invoke": at, "topic": "t", "node": "n1", "time": at * 1000, **asked})
         self._lines.append({outcome: at, "time": at * 1000 + 500, **answer})

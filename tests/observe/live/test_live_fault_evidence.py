@@ -1,4 +1,9 @@
-"""The load goes on during a fault, and a pass needs evidence. All runs are in simulated time."""
+"""The load goes on during a fault, and a pass needs evidence. All runs are in simulated time.
+
+The broker is a fake in this process. A fault's command is a list of words: `on` and `off` switch
+the fault, and a number waits that many seconds. `on_since` is the time at which it was switched on,
+or None. Exit code 0 is a pass, 1 a failure, 2 bad input, and 3 undecided.
+"""
 
 import asyncio
 import json
@@ -18,10 +23,13 @@ from tests.support.simulated_programs import NODES, REFUSED, TIMED_OUT, Broker, 
 
 pytestmark = pytest.mark.slow
 REAL, IDLE = "do = 'on'\nundo = 'off'", "do = '0'\nundo = '0'"
+"""The commands of a fault that has an effect, and of one that does nothing."""
 
 
 @pytest.fixture
 def against(capsys, tmp_path):
+    """Runs the test on a fake broker with one fault, named `it`; returns exit code and report."""
+
     def run(broker, fault="", *more, seconds=8, form="json"):
         given = [*NODES, "--client=any", f"--seconds={seconds}", "--patience=1", *more]
         if fault:
@@ -63,6 +71,8 @@ class _PausedLeader(_Paused):
 
 
 class _NeedsEveryNode(_Paused):
+    """A client program that cannot start while a node is paused."""
+
     async def hello(self):
         return REFUSED if self.on_since else {}
 
@@ -116,7 +126,7 @@ def test_a_slow_command_neither_hides_its_pause_nor_counts_earlier_writes(agains
     assert injection["writes_acknowledged"] == 0
 
 
-def test_a_program_that_cannot_start_during_a_fault_passes_and_is_told(against):
+def test_a_program_that_cannot_start_during_a_fault_passes_with_a_caveat(against):
     code, report = against(_NeedsEveryNode(), f"{REAL}\nlasts = 3")
 
     assert code == 0
@@ -167,6 +177,8 @@ def test_an_idle_fault_passes_on_malachi_and_the_verdict_names_it(on_malachi):
 
 
 class _Killed(Broker):
+    """During the fault, the first node refuses every call."""
+
     async def call(self, request):
         if self.on_since and request["node"] == NODES[0]:
             return REFUSED
@@ -174,22 +186,30 @@ class _Killed(Broker):
 
 
 class _Throttling(_Killed):
+    """It also refuses every 40th call, with or without a fault."""
+
     async def call(self, request):
         return await super().call(request) if self.calls % 40 else REFUSED
 
 
 class _Bursting(Broker):
+    """It refuses 14 calls in a row out of every 75, with or without a fault."""
+
     async def call(self, request):
         return REFUSED if self.calls % 75 > 60 else await super().call(request)
 
 
 class _Hiccuping(Broker):
+    """It stalls for 0.8 s every two seconds, with or without a fault."""
+
     async def call(self, request):
         await asyncio.sleep(max(0, 0.8 - monotonic() % 2))
         return await super().call(request)
 
 
 class _FailingOnce(Broker):
+    """The fault makes exactly one call fail."""
+
     async def call(self, request):
         is_hit, self.on_since = self.on_since, None
         return REFUSED if is_hit else await super().call(request)
@@ -284,6 +304,8 @@ def test_the_end_markers_alone_do_not_pass(against):
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_a_loss_is_reported_under_the_only_node_that_lacks_the_record(seed, against):
     class Holed(Broker):
+        """The third node leaves one record out of its pages."""
+
         missing = None
 
         async def call(self, request):

@@ -15,7 +15,7 @@ LAYOUTS = [frames.PUSH, frames.ERROR, *(each for pair in frames.LAYOUTS.values()
 
 
 def in_vectors(layout, value):  # noqa: PLR0911 - one for each kind of layout
-    """A value as newest-frames spells it."""
+    """Convert a decoded value to the notation of the recorded file `newest-frames`."""
     match layout:
         case _ if value is None:
             return None
@@ -49,7 +49,7 @@ def in_vectors(layout, value):  # noqa: PLR0911 - one for each kind of layout
 
 
 def read(frame, *, is_request, layout):
-    """The header and the fields of a frame, which has to be written again byte for byte."""
+    """Decode a frame to its header, layout and fields; assert that it encodes to the same bytes."""
     assert int.from_bytes(frame[:4]) == len(frame) - 4
     if is_request:
         key, correlation, payload = frames.split_frame(frames.REQUEST, frame[4:])
@@ -83,7 +83,7 @@ def test_every_frame_of_the_newest_encoder_is_read_and_written():
 
 
 def in_conversations(fields):
-    """Fields as the conversations spell them."""
+    """Convert decoded fields to the notation of the recorded conversations."""
 
     def text(data):
         return None if data is None else data.decode(errors="backslashreplace")
@@ -129,6 +129,7 @@ def test_every_frame_of_a_real_node_is_read_and_written_or_refused_as_the_node_r
             assert {f"{topic}.{at}": list(each) for at, each in found.items()} == means
             assert positions.encode_cursor(topic, found) == fields["cursor"]
         checked += 1
+    # A refused frame is named by its connection and its correlation id.
     assert (checked, refused, foreign) == (174, [(1, 10), (1, 11)], {"list_users", "token_auth"})
 
 
@@ -141,6 +142,7 @@ def test_tokens_are_those_of_the_newest_version():
 
 
 def values_of(layout):  # noqa: PLR0911 - one for each kind of layout
+    """Return a Hypothesis strategy for the values that a layout can encode."""
     match layout:
         case frames.Integer():
             only = layout.only or range(1 << 8 * layout.size)
@@ -168,7 +170,7 @@ PAYLOADS = st.one_of(st.tuples(st.just(each), values_of(each)) for each in LAYOU
 @pytest.mark.slow
 @settings(max_examples=300)
 @given(PAYLOADS, st.integers(0, 1 << 16), st.integers(0, 255))
-def test_a_payload_comes_back_and_a_damaged_one_is_refused_or_is_another_payload(drawn, at, byte):
+def test_payloads_round_trip_and_damaged_ones_are_refused_or_round_trip_too(drawn, at, byte):
     layout, fields = drawn
     payload = layout.write(fields)
 
@@ -189,7 +191,7 @@ NUMBERS = st.integers(0, (1 << 31) - 1)
 @given(
     st.dictionaries(NUMBERS, st.tuples(NUMBERS, NUMBERS), max_size=4), st.text(), st.integers(1, 9)
 )
-def test_a_cursor_comes_back_and_other_text_is_no_cursor(places, text, cut):
+def test_cursors_round_trip_and_other_text_is_refused(places, text, cut):
     cursor = positions.encode_cursor("t", places)
 
     assert positions.decode_cursor(cursor) == places

@@ -1,4 +1,9 @@
-"""`conform live` on clusters that stop gracefully or have retention, and so lose nothing."""
+"""`conform live` on clusters that stop gracefully or have retention, and so lose nothing.
+
+`demo` runs a simulated cluster on the loopback, and G1 to G3 are generations of its client
+protocol. `live` runs the command, and returns its exit code, output and error output. Exit code 0
+is a pass, 1 a failure, 2 bad input, and 3 undecided.
+"""
 
 import json
 
@@ -75,6 +80,7 @@ def test_only_a_line_that_announces_a_shutdown_is_taken_for_one(line, said, caps
 def test_expired_records_pass_only_if_their_age_limit_is_declared(
     declared, code, is_pointed, capsys, tmp_path
 ):
+    """`is_pointed` says whether the report has to suggest `--retention`."""
     with demo("G1", retention_ms=300) as cluster:
         given = (*cluster.addresses, "--user", "app", *SHORT, *declared)
         ended, out, _ = live(capsys, tmp_path, *given)
@@ -105,7 +111,11 @@ def test_a_real_loss_fails_and_is_not_blamed_on_retention(declared, capsys, tmp_
 
 
 def history(sent_at, live_reader, auditor, age=1000):
-    """`a`, `b` and `c` are sent at these times. A reader follows, and an auditor reads at 5 s."""
+    """`a`, `b` and `c` are sent at these times. A reader follows, and an auditor reads at 5 s.
+
+    Returns the verdict. `live_reader` and `auditor` are the values that each gets, and `age` is the
+    retention in milliseconds.
+    """
     lines = []
 
     def call(time, asked, **answer):

@@ -1,4 +1,8 @@
-"""`conform live --scenario`: the shipped scenarios, the three results, and the user's commands."""
+"""`conform live --scenario`: the shipped scenarios, the three results, and the user's commands.
+
+A scenario is played as a *control*, without its decisive step, and then as *trials* with it. Its
+bug is `shown`, `not shown` or `undecided`. G1 and G3 are generations of the client protocol.
+"""
 
 import asyncio
 import json
@@ -41,6 +45,7 @@ CLOSED_BY = {
     "split-ids": "fetch-topic",
     "thin-tail": "write-back",
 }
+"""For each shipped scenario, the repair that removes its bug, if there is one."""
 
 
 @pytest.fixture(autouse=True)
@@ -49,6 +54,7 @@ def password(monkeypatch):
 
 
 def report_of(ended):
+    """Return the exit code and the JSON report of a command, after validating the report."""
     code, out, _ = ended
     report = json.loads(out)
     validator("conform-live-scenario").validate(report)
@@ -59,6 +65,8 @@ def report_of(ended):
 
 @pytest.fixture
 def on_demo(capsys, tmp_path):
+    """Plays a scenario on the demo cluster, and returns the exit code and the JSON report."""
+
     def play(scenario, *more, patience=7):
         given = (
             "--demo",
@@ -270,7 +278,9 @@ EXPIRY = 'produce = ["big"], padding = 4000', 'expired = true, only = "trial"', 
     ],
     ids=["no-read", "old-reader", "harmless", "the-read-fails"],
 )
-def test_a_new_reader_follows_a_fault_that_no_reader_could_notice(after, result, written, on_demo):
+def test_a_final_reader_is_added_if_no_reader_could_notice_the_fault(
+    after, result, written, on_demo
+):
     _, report = on_demo(written(after=after), "--generation", "G1", patience=3)
 
     assert report["result"] == result
@@ -325,7 +335,9 @@ def test_an_error_replaces_the_page_of_an_earlier_run(written, on_demo, capsys, 
         ('"lose-messages"', '"lose-messages", node = 2', "already loses"),
     ],
 )
-def test_a_fault_that_an_earlier_one_makes_void_is_undecided(first, second, said, written, on_demo):
+def test_a_fault_that_has_no_effect_after_an_earlier_one_is_undecided(
+    first, second, said, written, on_demo
+):
     steps = (f'fault = {each}, only = "trial"' for each in (first, second))
     code, report = on_demo(written(*steps), patience=0.5)
 
@@ -377,6 +389,7 @@ ROLES = (
     'fault = "touch", node = "follower 2", only = "trial"',
     'undo = "touch", node = "primary", only = "trial"',
 )
+"""Steps that aim a fault at the primary and at a follower, and undo only the first."""
 
 
 def test_faults_are_aimed_at_the_primary_that_the_routes_name(written, with_commands):

@@ -1,4 +1,13 @@
-"""A page that omits a stored record is no pass, unless its frontend need not know of the record."""
+"""A page that omits a stored record is no pass, unless its frontend need not know of the record.
+
+A *page* is the reply to a consumer's read. Frontend f writes the offsets 0 and 1, and frontend g
+learns of them only by a refresh and a recovery.
+
+`log` returns the report on some events. `OPENED` registers the segment S0 on store b, and `SEALED`
+seals it at 2. `append(2, {"ok": 1})` stores two records up to offset 1, `adopted(1)` acknowledges
+them, and `fence(2)` answers with the end offset 2. `entry` is a command at an index of the control
+plane's log.
+"""
 
 import pytest
 
@@ -20,7 +29,9 @@ from tests.observe.logs.test_judge_logs import (
 
 ROOT, CHILD = S0[0], ["t", 1]
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))
+"""The offsets 0 and 1 are stored in segment S0 and acknowledged."""
 CLOSED = (*WRITTEN, fence(2), SEALED)
+"""Then S0 is fenced and sealed at 2."""
 IN_S1 = adopted(2) | {"args": {"range": ROOT, "segment": S1, "last": 2}}
 ROLLED = (
     *CLOSED,
@@ -28,20 +39,24 @@ ROLLED = (
     append(1, {"ok": 2}, segment=S1),
     IN_S1,
 )
+"""Then offset 2 is stored and acknowledged in the next segment, S1."""
 EXPIRED = entry(4, "delete_segment", S0)
 SPLIT = entry(4, "split_range", ROOT, reply={"ok": [CHILD, ["t", 2]]})
 PASS, HARM, UNDECIDED = 0, 1, 3
 
 
 def call(name, node, **args):
+    """Return the event of a frontend's call."""
     return {"event": name, "node": node, "args": args}
 
 
 def refreshed(index, unreachable=()):
+    """Return the event in which g installs the metadata as of this log index."""
     return call("put_cache", "g", unreachable=unreachable) | {"index": index}
 
 
 def restarted(index, node="g"):
+    """Return the event in which a frontend starts with the metadata as of this log index."""
     unset = dict.fromkeys(("spread_by", "min_domains"))
     options = {"replication_factor": 1, "segment_max_bytes": 99, "placement_policy": "hard"}
     opened = call("open", node, brokers=["b"], broker_attributes={}, **options, **unset)
@@ -49,22 +64,26 @@ def restarted(index, node="g"):
 
 
 def recovered(end, node="g"):
+    """Return the event in which a frontend learns the range's end; None if it gets no answer."""
     if end is None:
         return call("seed_unrecovered_range", node, range=ROOT, min_seq=1)
     return call("seed_range_state", node, range=ROOT, next_offset=end, min_seq=1)
 
 
 def empty(node, start, stop=None):
+    """Return a page without records, which moves the cursor from `start` to `stop` if given."""
     page = call("read_consume", node, range=ROOT, cursor=[0, start], max=1)
     return page | {"reply": {"ok": [[], [0, stop or start], []]}, "effects": []}
 
 
 def done(node, range_id=ROOT, cursor="start"):
+    """Return a page of `stream_history` that has no records, and says that nothing is left."""
     page = call("stream_history", node, range=range_id, cursor=cursor, max=1)
     return page | {"reply": {"ok": [[], "done"]}}
 
 
 def read_whole(offset):
+    """Return the event in which frontend h reads the range up to and including this offset."""
     asked = {"primary": "b", "segment": S0, "offset": 0, "max": 9}
     got = {"ok": [{"key": "k", "value": "v", "offset": each} for each in range(offset + 1)]}
     effects = [{"kind": "read", "request": asked, "reply": got}]
@@ -141,7 +160,7 @@ def test_an_omitted_record_is_harm_only_if_it_was_due_and_stored(events, code):
     assert verdict(*events) == code
 
 
-def test_a_cut_log_may_lack_the_deletion():
+def test_an_omission_is_undecided_if_a_truncated_log_may_lack_the_deletion():
     assert verdict(*WRITTEN, empty("f", 0), is_whole=False) == UNDECIDED
 
 
@@ -170,7 +189,7 @@ def test_a_page_is_reported_once_with_the_record_that_it_omits():
     )
 
 
-def test_a_page_is_found_before_its_records_leave_the_windows(monkeypatch):
+def test_an_omission_is_found_before_the_bounded_memory_forgets_its_records(monkeypatch):
     monkeypatch.setattr(delivery, "RECORDS", 8)
     monkeypatch.setattr(delivery, "WINDOW", 4)
     monkeypatch.setattr(segments, "SEGMENTS", 1)

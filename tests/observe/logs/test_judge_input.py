@@ -1,4 +1,11 @@
-"""What `malachi-model judge` makes of files: damaged, foreign, mapped, split, with a history."""
+"""What `malachi-model judge` makes of files: damaged, foreign, mapped, split, with a history.
+
+Exit code 0 is a pass, 1 a failure, 2 bad input, and 3 undecided. 5 means that there was nothing to
+check.
+
+`thinned(lines, kinds)` keeps only those kinds of events. An event is *impossible* if no correct
+node could have logged it.
+"""
 
 import gzip
 import json
@@ -28,6 +35,7 @@ from tests.support.client_histories import consume, page, produce, rec, whole
 
 
 def text_of(lines):
+    """Encode values as the bytes of a file with one JSON value per line."""
     return "".join(json.dumps(each) + "\n" for each in lines).encode()
 
 
@@ -42,21 +50,27 @@ def lines_of(text):
 
 
 LOST = '{"event": "drop", "node": "b1", "time": 9, "segment": [["t", 0], 0]}'
+"""An event that the tests add in a damaged form, which must not go unnoticed."""
 
 
 CHINESE = "日志代理已经启动并且正在等待生产者和消费者的连接请求以及来自控制平面的命令" * 3
+"""Real text that must not be mistaken for ASCII in a wrong encoding."""
 
 
 def before_the_footer(log, line):
+    """Add a line after the last event, and replace the footer by one without a count."""
     return log[: log.rindex(b'{"footer')] + line + b'\n{"footer": {}}\n'
 
 
 def joined(log, *encodings):
+    """Return the log once in each of these encodings, concatenated."""
     return b"".join(log.decode().encode(each) for each in encodings)
 
 
 @pytest.fixture
 def judge(tmp_path, capsys):
+    """Runs `judge` on a file with these bytes, and returns its exit code and all its output."""
+
     def judge(content, *options):
         (tmp_path / "log").write_bytes(content)
         return run(["judge", str(tmp_path / "log"), *map(str, options)]), "".join(
@@ -109,14 +123,14 @@ def judge(tmp_path, capsys):
         (lambda _: b'{"format": "malachi-history/1"}\n', 2),
     ],
 )
-def test_what_is_wrong_with_a_file_is_told(judge, change, code, golden):
+def test_damage_to_a_log_is_reported_and_harmless_noise_is_not(judge, change, code, golden):
     ended, printed = judge(change(correct()))
 
     assert ended == code, printed
     golden("judge", printed)
 
 
-def test_only_the_required_laws_have_to_be_judged_whole(judge):
+def test_only_the_required_checks_have_to_be_complete(judge):
     log = text_of(thinned(lines_of(correct()), ["command"]))
 
     assert judge(log, "--require", "commands")[0] == Exit.OK
@@ -136,6 +150,7 @@ def test_a_log_that_is_given_twice_is_judged_once(judge, golden):
     ("line", "code"), [(b"noise", Exit.BROKEN), (b'{"event": "fe', Exit.USAGE)]
 )
 def test_a_footer_without_a_count_does_not_vouch_for_a_damaged_line(judge, line, code):
+    """No fence precedes the seal. That is a violation, unless the line may have been the fence."""
     header = {"format": FORMAT, "kinds": ["command", "fence"], "skew_ms": 0, "since": 0}
     events = [*OPENED, append(2, {"ok": 1}), SEALED]
     log = text_of([header, *({"time": at, **each} for at, each in enumerate(events, 1))])
@@ -220,7 +235,7 @@ def test_damage_is_announced_once_while_the_pipe_is_open():
 
 
 @pytest.mark.parametrize("is_numbered", [True, False])
-def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(
+def test_a_declared_kind_without_events_is_reported_if_events_are_unnumbered(
     judge, is_numbered, golden
 ):
     header, *events, footer = thinned(lines_of(correct()), ["command", "append"])
@@ -234,7 +249,7 @@ def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(
     golden("judge", printed)
 
 
-def test_a_listed_kind_that_never_comes_is_named_where_a_broken_law_needs_it(judge, golden):
+def test_a_declared_kind_without_events_is_reported_if_a_violation_depends_on_it(judge, golden):
     header, *events, _ = lines_of(correct())
     left = numbered(each for each in events if each["event"] != "append")
 
@@ -271,7 +286,7 @@ def damaged(term, random):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(4))
-def test_damaged_events_are_told_and_never_crash_the_judge(seed):
+def test_damaged_events_are_reported_and_never_cause_a_crash(seed):
     random = Random(seed)
     header, *events = event_log_lines(run_of(seed, actions=40))
 
@@ -293,6 +308,7 @@ def test_reading_ahead_changes_no_report(seed):
     lines = list(enumerate(text.splitlines(keepends=True), 1))
 
     def told(size, beyond):
+        """Return the reports for batches of `size` lines, stopping `beyond` a violation."""
         report = LogReport()
         numbering = Numbering(report)
         batches = [lines[at : at + size] for at in range(0, len(lines), size)]
@@ -304,7 +320,7 @@ def test_reading_ahead_changes_no_report(seed):
         assert told(1, beyond) == told(7, beyond) == told(len(lines), beyond)
 
 
-def test_a_produce_is_held_to_the_options_of_its_turn():
+def test_a_produce_is_checked_with_the_options_that_are_current_at_that_event():
     header, *events, _ = event_log_lines(run_of(2, actions=12, frontends=2, faults=()))
     at, produce = next(each for each in enumerate(events) if "options" in each[1])
     told = {name: produce[name] for name in ("node", "time", "incarnation")}
@@ -318,7 +334,7 @@ def test_a_produce_is_held_to_the_options_of_its_turn():
 
 
 @pytest.mark.parametrize("number", [1.0, True])
-def test_a_term_that_only_equals_a_known_one_is_not_taken_for_it(number):
+def test_the_parser_cache_does_not_confuse_1_with_a_float_or_a_boolean(number):
     assert range_id_of(["t", 1], "range") == ("t", 1)
     with pytest.raises(MalformedError):
         range_id_of(["t", number], "range")
@@ -337,6 +353,7 @@ def typed(value):
 
 
 def exported(line, body):
+    """Wrap a log line in an OpenTelemetry export request; the function `body` formats it."""
     host = [{"key": "host.name", "value": typed(line.pop("node", ""))}]
     record = {"timeUnixNano": str(line.pop("time", 0) * 10**6 + 1), "body": typed(body(line))}
     return {
@@ -376,6 +393,7 @@ segment = [["t", 0], 0]
 count = 1
 reply.ok = "$last:int"
 """
+"""A mapping that reads a line such as "3 wrote up to 7" as an append at time 3."""
 
 
 @pytest.mark.parametrize(
@@ -406,7 +424,9 @@ def test_text_that_fits_no_rule_may_be_a_damaged_event(judge, tmp_path, end, ski
 
 
 @pytest.mark.parametrize(("skip", "is_told"), [(".*", True), (r"\d.*", True), ("[{].*", False)])
-def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told, golden):
+def test_a_skip_pattern_that_also_matches_events_gets_a_warning(
+    judge, tmp_path, skip, is_told, golden
+):
     (tmp_path / "map").write_text(f"skip = '{skip}'\n{APPENDS}", "utf-8")
 
     _, printed = judge(b'1 wrote up to 0\n{"footer": {}}\n', "--mapping", tmp_path / "map")
@@ -435,7 +455,7 @@ def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told, go
         (b'{"footer": {"events": "1"}}', 2),
     ],
 )
-def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, golden):
+def test_a_mapped_line_must_hold_exactly_one_complete_event(judge, tmp_path, end, code, golden):
     (tmp_path / "map").write_text(APPENDS, "utf-8")
 
     ended, printed = judge(
@@ -467,7 +487,7 @@ def test_a_byte_of_another_encoding_is_damage_where_a_field_holds_it(judge, tmp_
         'event = "drop"\ntime = "$a:int"',
     ],
 )
-def test_a_mapping_that_does_not_fit_is_told(judge, tmp_path, rule, golden):
+def test_an_invalid_or_unsuitable_mapping_is_reported(judge, tmp_path, rule, golden):
     (tmp_path / "map").write_text(f'format = "malachi-mapping/1"\n[[events]]\n{rule}\n', "utf-8")
 
     code, printed = judge(b'{"a": "x"}\n', "--mapping", tmp_path / "map")
@@ -506,9 +526,10 @@ def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(jud
     assert "probably" in printed.splitlines()[2]
 
 
-def test_a_plan_at_wrong_offsets_is_told_by_the_clause_that_reserves_them():
+def test_a_plan_with_wrong_offsets_cites_the_rule_on_reserving_offsets():
     lines = lines_of(correct())
     plan = next(each for each in lines if each.get("event") == "produce_plan")
+    # Change the offsets of the first placement.
     plan["reply"]["ok"][0][0][1] = [0, 1]
 
     (found,) = judged(lines).impossible
@@ -516,7 +537,7 @@ def test_a_plan_at_wrong_offsets_is_told_by_the_clause_that_reserves_them():
     assert (found.clause, found.text.partition("[")[0]) == ("PRD-16", "reply.placements")
 
 
-def test_a_wrong_dispatch_is_told_by_the_clause_that_describes_it():
+def test_a_wrong_dispatch_cites_the_rule_on_dispatches():
     lines = lines_of(correct())
     plan = next(each for each in lines if each.get("event") == "produce_plan")
     plan["reply"]["ok"][1][0]["base_offset"] += 1

@@ -1,4 +1,10 @@
-"""The laws of `malachi-model judge`, on logs of simulated clusters and on small written ones."""
+"""Tests the invariants of `judge`, on logs of simulated clusters and on small written ones.
+
+An event is *impossible* if no correct node could have logged it, and *harm* is a broken guarantee
+to clients. A *stamp* is the state that a frontend logs with a call. `thinned(lines, kinds)` keeps
+only those kinds of events. Names such as D02 are seeded defects, and ROL-3 is a rule of the
+specification.
+"""
 
 import json
 from dataclasses import fields
@@ -31,37 +37,45 @@ from testbed.histories.cluster_logs import (
 from tests.support.production_broker import careful
 
 S0, S1 = [["t", 0], 0], [["t", 0], 1]
+"""The ids of the first two segments in range 0 of topic t."""
 
 
 @cache
 def correct():
+    """Return a stored log of a correct run as JSON, so that each test parses its own copy."""
     return json.dumps(stored("delayed")[0])
 
 
 def log(*events, kinds=("command", "append", "fence", "produce"), is_whole=True):
+    """Return the report on these events, 100 ms apart. Only a log that `is_whole` has a footer."""
     header = {"format": FORMAT, "kinds": list(kinds), "skew_ms": 10, "since": 0}
     timed = [{"time": 100 * at, **each} for at, each in enumerate(events, 1)]
     return judged([header, *timed, *([{"footer": {}}] if is_whole else [])])
 
 
 def entry(index, *command, reply="ok"):
+    """Return the event in which the control plane applies a command at this log index."""
     return {"event": "command", "node": "log", "index": index, "command": command, "reply": reply}
 
 
 def append(count, reply, **more):
+    """Return store b's append of `count` records to S0. A reply `{"ok": n}` has the last offset."""
     return {"event": "append", "node": "b", "segment": S0, "count": count, "reply": reply, **more}
 
 
 def fence(end, **more):
+    """Return the event in which store b fences S0, and answers with this end offset."""
     return {"event": "fence", "node": "b", "segment": S0, "reply": {"ok": [end, 9]}, **more}
 
 
 def adopted(last):
+    """Return the event in which frontend f acknowledges S0 up to the offset `last`."""
     args = {"range": S0[0], "segment": S0, "last": last}
     return {"event": "adopt_offsets", "node": "f", "args": args}
 
 
 def clauses(report):
+    """Return the rule that each impossible event violates."""
     return [each.clause for each in report.impossible]
 
 
@@ -69,13 +83,15 @@ OPENED = (
     entry(1, "create_topic", "t", 1, reply={"ok": ["t", 0]}),
     entry(2, "register_segment", S0[0], S0, ["b"], 0),
 )
+"""The topic is created, and S0 is registered on store b from offset 0."""
 SEALED = entry(3, "seal_segment", S0, 2, 9, 0)
+"""S0 is sealed with a length of 2."""
 COPIED = {"event": "copy", "node": "follower", "segment": S0, "end": 2}
 DROP = {"event": "drop", "node": "b", "segment": S0}
 
 
 @pytest.mark.parametrize("has_stamps", [True, False])
-def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
+def test_the_complete_log_of_a_correct_run_passes(has_stamps):
     report = judged(thinned(json.loads(correct()), KINDS, has_stamps=has_stamps))
 
     assert report.exit() == Exit.OK, list(report.report_lines())
@@ -84,14 +100,14 @@ def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
 @pytest.mark.slow_except(every=4)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("seed", range(6))
-def test_a_log_with_holes_raises_no_false_alarm(seed):
+def test_an_incomplete_log_raises_no_false_alarm(seed):
     report = judged(run_with_holes(seed)[1])
 
     assert not report.impossible
     assert "malformed" not in report.flaws
 
 
-def test_offsets_that_a_hole_takes_beyond_64_bits_are_judged():
+def test_offsets_beyond_64_bits_are_checked_without_an_alarm():
     (lines,) = stored("beyond-64-bits")
     report = judged(lines)
 
@@ -105,7 +121,7 @@ def is_stored(line):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
-def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
+def test_the_recommended_kinds_of_events_suffice_to_find_the_wrong_call(name):
     run = departing(faulty_broker_named(name), actions=30)
     step = run.steps[run.departure.step]
 
@@ -114,14 +130,17 @@ def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     assert (first.time, first.node, first.name) == (step.time, "f1", step.op)
 
 
-def test_a_page_over_its_budget_breaks_the_clause_of_the_budget():
+def test_a_page_with_too_many_records_cites_the_rule_on_page_size():
     run = departing(faulty_broker_named("P1"), actions=30)
 
     assert judged(event_log_lines(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
 
 
 def with_a_free_reader(*faults):
-    """Return the first run whose log a free reader changes, with that log and the correct one."""
+    """Return the first run whose log a free reader changes, with that log and the correct one.
+
+    A free reader asks the stores differently from the reference, but in an allowed way.
+    """
     for seed in range(50):
         run = run_of(seed, broker_with_bug("free", "", READS, careful), faults=faults)
         lines, correct = (
@@ -161,14 +180,14 @@ def test_a_fault_is_found_without_stamps():
     assert judged(event_log_lines(run, has_stamps=False)).impossible[0].law == "read"
 
 
-def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
+def test_every_field_of_a_frontend_is_in_its_stamp_or_a_known_exception():
     others = {"options", "view", "journal", "guessed"} | {"durable", "closed"}  # of the repairs
 
     assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others, *UNREAD}
 
 
 @pytest.mark.slow
-def test_the_reference_changes_by_each_kind_only_what_the_judge_allows_for_it():
+def test_the_tables_of_unlogged_calls_allow_every_change_that_the_reference_makes():
     calls = [one for seed in range(6) for one in run_of(seed).steps if isinstance(one, CallRecord)]
     for call in (each for each in calls if KIND_OF.get(each.op) in SETS):
         may = unlogged_calls(frozenset(KINDS) - {KIND_OF[call.op]})
@@ -190,8 +209,9 @@ def test_a_change_without_a_call_is_impossible_unless_lines_or_kinds_are_missing
     assert not judged([whole[0] | {"kinds": ["seal", "roll"]}, *whole[1:]]).impossible
 
 
-def test_a_view_and_a_reply_are_held_to_the_replicated_log():
+def test_views_and_replies_are_compared_with_the_control_planes_log():
     lines = json.loads(correct())
+    # Make a refresh and a command each claim the wrong log index.
     next(each for each in reversed(lines) if each.get("event") == "put_cache")["index"] = (
         dict.fromkeys(dict(lines[0]["vnodes"]), 1)
     )
@@ -200,7 +220,7 @@ def test_a_view_and_a_reply_are_held_to_the_replicated_log():
     assert [each.law for each in judged(lines).impossible] == ["replies", "refresh"]
 
 
-def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
+def test_an_incomplete_stamp_is_undecided():
     lines = [
         each | {"before": {}, "after": {}} for each in thinned(json.loads(correct()), ["seal"])
     ]
@@ -226,6 +246,7 @@ def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
         ([*OPENED, append(1, {"ok": 0}), adopted(1)], ["PRD-34"]),
         ([*OPENED, SEALED, fence(2)], []),
         ([*OPENED, SEALED, fence(3)], ["ROL-3"]),
+        # The seal is at 300 ms. A store may log its answer 1,000 ms late, plus twice the skew.
         ([*OPENED, SEALED, fence(2, time=1320)], []),
         ([*OPENED, SEALED, fence(2, time=1321)], ["ROL-3"]),
         ([*OPENED, adopted(1), append(2, {"ok": 1}, time=1320)], []),
@@ -246,7 +267,7 @@ def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events,
     assert clauses(log(*events)) == broken
 
 
-def test_a_length_that_only_a_stranger_answered_is_undecided(golden):
+def test_a_sealed_length_that_only_a_non_replica_confirms_is_undecided(golden):
     report = log(*OPENED, fence(3), fence(2, node="stranger"), SEALED)
 
     assert (report.impossible, report.exit(["lengths"])) == ([], Exit.UNDETERMINED)
@@ -258,7 +279,7 @@ def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew()
     assert clauses(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
 
 
-def test_a_claim_that_nothing_can_decide_holds_up_no_other():
+def test_an_undecidable_acknowledgement_does_not_delay_a_later_violation():
     judge, header = (
         EventLogJudge(LogReport()),
         {"format": FORMAT, "kinds": ["fence"], "skew_ms": 0, "since": 0},
@@ -278,14 +299,14 @@ def test_a_snapshot_lets_a_log_begin_in_the_middle():
     assert clauses(log(snapshot, SEALED)) == ["RNG-19"]
 
 
-def test_an_acknowledged_record_above_the_edge_is_harm_and_fails_unless_that_is_allowed():
+def test_an_acknowledged_record_above_the_sealed_end_fails_unless_harm_is_allowed():
     report = log(*OPENED, append(3, {"ok": 2}), adopted(2), fence(2, node="follower"), SEALED)
 
     assert ([each.clause for each in report.harm], report.impossible) == (["ROL-35"], [])
     assert (report.exit([]), report.exit([], allows_harm=True)) == (Exit.BROKEN, Exit.OK)
 
 
-def test_small_windows_lose_verdicts_and_raise_no_alarm(monkeypatch):
+def test_tiny_memory_limits_give_an_undecided_verdict_and_no_false_alarm(monkeypatch):
     windows = {"VERSIONS": controlplane, "WAITING": log_judge, "COPIES": stores}
     for name, module in (windows | dict.fromkeys(("SEGMENTS", "CLAIMS"), segments)).items():
         monkeypatch.setattr(module, name, 3)

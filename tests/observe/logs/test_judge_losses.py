@@ -1,4 +1,13 @@
-"""A log that lost records is no pass, and a correct one passes in the spellings of real loggers."""
+"""A log that lost records is no pass, and a correct one passes in the spellings of real loggers.
+
+`log` returns the report on some events. `OPENED` registers the segment S0 on store b, and `SEALED`
+seals it at 2. `append(2, {"ok": 1})` stores two records up to offset 1, `adopted(1)` acknowledges
+them, and `fence(2)` answers with the end offset 2. `entry` is a command at an index of the control
+plane's log.
+
+*Harm* is a proven loss. A *cut* log lacks its end, so later events might still undo a loss. Exit
+code 0 is a pass, 1 a failure, 2 bad input, and 3 undecided.
+"""
 
 import json
 from itertools import islice
@@ -40,7 +49,9 @@ from tests.observe.logs.test_judge_logs import (
 from tests.support.more_brokers import FAULTY_BROKERS
 
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))
+"""The offsets 0 and 1 are stored in segment S0 and acknowledged."""
 CLOSED = (*WRITTEN, fence(2), SEALED)
+"""Then S0 is fenced and sealed at 2."""
 EXPIRED = (*CLOSED, entry(4, "delete_segment", S0))
 TIMEOUT, FOOTER = {"error": "timeout"}, {"footer": {}}
 ASKED = {"primary": "b", "segment": S0, "offset": 1, "max": 1}
@@ -50,12 +61,14 @@ EOF = {
     "args": {"range": S0[0], "offset": 1, "max": 1},
     "effects": [{"kind": "read", "request": ASKED, "reply": "eof"}],
 }
+"""A read in which the primary says that it has no offset 1."""
 RANGE = dict.fromkeys(("counter", "sequence", "head", "roll", "fence")) | {
     "range": S0[0],
     "unrecovered": False,
     "block": [0, 2, 2, "active", []],
     "segments": [[0, 0, None, ["b"]]],
 }
+"""The logged state of range 0, with S0 as its active segment."""
 SNAPSHOT = {"event": "snapshot", "node": "log", "index": 2, "state": {"ranges": [RANGE]}}
 CHILD = RANGE | {"range": ["t", 1], "block": [0, 1, 2, "active", [0]], "segments": []}
 IN_S1 = {"args": {"range": S0[0], "segment": S1, "last": 0}}
@@ -63,6 +76,7 @@ OTHER_KEYS = {"before": {"ranges": [CHILD | {"block": [1, 2, 2, "active", [0]]}]
 
 
 def page(offset, value):
+    """Return the event in which a consumer reads this value at this offset of S0."""
     got = {"ok": [{"key": "k", "value": value, "offset": offset}]}
     effects = [{"kind": "read", "request": ASKED | {"offset": offset}, "reply": got}]
     args = {"range": S0[0], "cursor": [0, offset], "max": 1}
@@ -70,6 +84,7 @@ def page(offset, value):
 
 
 def leaving(offset):
+    """Return a read that moves a consumer from this offset of range 0 on to its child range."""
     args = {"range": ["t", 1], "cursor": [0, offset], "max": 1}
     page = {"reply": {"ok": [[], [1, 0], []]}, "effects": [], "before": {"ranges": [CHILD]}}
     return {"event": "read_consume", "node": "g", "args": args, **page}
@@ -139,6 +154,7 @@ def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass(golden):
 
 
 def timed(events, **header):
+    """Return a header and these events, 100 ms apart, without a footer."""
     lines = [{"time": 100 * at, **each} for at, each in enumerate(events, 1)]
     return [{"format": FORMAT, "kinds": list(KINDS), "skew_ms": 10, **header}, *lines]
 
@@ -165,13 +181,16 @@ def test_each_file_has_its_own_skew(tmp_path, skew, code):
 
 
 def without(term, *names):
+    """Return a JSON value without the fields of these names, at any depth."""
     if isinstance(term, dict):
         return {key: without(each, *names) for key, each in term.items() if key not in names}
     return [without(each, *names) for each in term] if isinstance(term, list) else term
 
 
-def test_what_a_header_promises_and_the_log_lacks_is_no_pass(golden):
+def test_a_log_that_lacks_what_its_header_declares_is_undecided(golden):
     header, *events, _ = lines = lines_of(correct())
+    # Four ways to fall short: no reads, no replies, a node that logs only reads, and a gap between
+    # two recordings.
     unread = judged([header, *thinned(lines, KINDS.keys() - {"read"})[1:]])
     mute = [each | {"reply": "(absent)"} if "args" in each else each for each in lines]
     thin = thinned([header, *(each for each in events if each["node"] == "f2")], ["read"])
@@ -232,14 +251,14 @@ def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
     golden("judge", report.flaw_lines()[0])
 
 
-def test_a_wrong_length_is_decided_in_a_range_that_began_behind_the_gap():
+def test_a_wrong_length_is_a_violation_in_a_range_created_after_the_missing_commands():
     late = [each | {"index": each["index"] + 7} for each in (*OPENED, SEALED)]
 
     assert clauses(log(*late, fence(8))) == ["ROL-3"]
 
 
 @pytest.mark.parametrize(("time", "broken"), [(1000, []), (700_000, ["ROL-3"])])
-def test_a_wrong_length_is_decided_long_behind_the_gap(time, broken):
+def test_a_wrong_length_is_a_violation_only_long_after_the_missing_commands(time, broken):
     later = (
         entry(4, "register_segment", S0[0], S1, ["b"], 2),
         fence(8, segment=S1),
@@ -268,14 +287,17 @@ REFUSED = (
     append(1, {"ok": 2}, node="c", segment=S1),
     adopted(2) | {"args": {"range": S0[0], "segment": S1, "last": 2}},
 )
+"""Offset 2 is acknowledged in S1, although the control plane refused to register S1."""
 LATER = entry(4, "create_topic", "u", 1, reply={"ok": ["u", 0]})
+"""An unrelated command, which shows that the control plane's log goes on."""
 AT_ITS_START = (fence(2), entry(4, "seal_segment", S0, 2, 9, 0))
+"""S0 is sealed exactly where S1 starts, so S1 could still be registered."""
 DELETED = entry(5, "delete_segment", S0)
 SPLIT = entry(5, "split_range", S0[0], reply={"ok": [["t", 1], ["t", 2]]})
 
 
 @pytest.mark.parametrize(
-    ("behind", "is_whole", "is_harm"),
+    ("later_events", "is_whole", "is_harm"),
     [
         ([LATER], False, False),
         ([LATER], True, True),
@@ -287,9 +309,9 @@ SPLIT = entry(5, "split_range", S0[0], reply={"ok": [["t", 1], ["t", 2]]})
     ],
 )
 def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
-    behind, is_whole, is_harm
+    later_events, is_whole, is_harm
 ):
-    report = log(*REFUSED, *behind, kinds=KINDS, is_whole=is_whole)
+    report = log(*REFUSED, *later_events, kinds=KINDS, is_whole=is_whole)
 
     printed = "\n".join(report.report_lines())
     assert not report.impossible, printed
@@ -298,7 +320,7 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
 
 
 @pytest.mark.parametrize(
-    ("before", "behind", "is_whole", "is_harm"),
+    ("before", "later_events", "is_whole", "is_harm"),
     [
         ([], [], False, False),
         ([], [], True, True),
@@ -307,9 +329,9 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
     ],
 )
 def test_a_record_behind_the_seal_is_no_harm_while_a_cut_log_may_lack_the_deletion(
-    before, behind, is_whole, is_harm
+    before, later_events, is_whole, is_harm
 ):
-    report = log(*CLOSED, *before, adopted(2), *behind, kinds=KINDS, is_whole=is_whole)
+    report = log(*CLOSED, *before, adopted(2), *later_events, kinds=KINDS, is_whole=is_whole)
 
     printed = "\n".join(report.report_lines())
     assert (bool(report.harm), "may have replaced" in printed) == (is_harm, not is_harm), printed
@@ -325,15 +347,17 @@ def test_a_record_behind_the_seal_is_no_harm_while_a_cut_log_may_lack_the_deleti
     ids=["rewound", "acknowledged twice"],
 )
 @pytest.mark.parametrize(
-    ("behind", "code"),
+    ("later_events", "code"),
     [
         ([], Exit.UNDETERMINED),
         ([LATER | {"index": 3}], Exit.BROKEN),
         ([fence(0, segment=S1, time=70_000)], Exit.BROKEN),
     ],
 )
-def test_a_loss_needs_the_commands_up_to_its_time(again, behind, code):
-    assert log(*WRITTEN, *again, *behind, kinds=KINDS, is_whole=False).exit() == code
+def test_a_loss_is_proven_only_once_the_commands_up_to_its_time_are_logged(
+    again, later_events, code
+):
+    assert log(*WRITTEN, *again, *later_events, kinds=KINDS, is_whole=False).exit() == code
 
 
 def test_a_seal_below_an_acknowledged_record_is_harm_as_the_last_line_of_a_cut_log():
@@ -348,10 +372,11 @@ MOVED = (
     entry(5, "set_segment_replicas", S0, ["b"]),
     LATER | {"index": 6},
 )
+"""S0 moves from store b to c and back, but b has dropped its copy in between."""
 
 
 @pytest.mark.parametrize(
-    ("behind", "is_whole", "is_harm"),
+    ("later_events", "is_whole", "is_harm"),
     [
         ([], False, False),
         ([], True, True),
@@ -361,9 +386,9 @@ MOVED = (
     ],
 )
 def test_a_dropped_segment_is_no_harm_while_a_cut_log_may_still_copy_it_back(
-    behind, is_whole, is_harm
+    later_events, is_whole, is_harm
 ):
-    report = log(*MOVED, *behind, kinds=KINDS, is_whole=is_whole)
+    report = log(*MOVED, *later_events, kinds=KINDS, is_whole=is_whole)
 
     printed = "\n".join(report.report_lines())
     assert not report.impossible, printed
@@ -386,7 +411,7 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", [114508, 405895, 601579, 603742, 605022])
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
-    """Each has the logs of `logs_to_cut`, and `outside_the_log` found no record in it."""
+    """Each stored run has five logs. `first_alarming_cut` is 0 if no prefix raises an alarm."""
     assert list(map(first_alarming_cut, stored(f"no-loss-{seed}"))) == [0] * 5
 
 
@@ -430,7 +455,7 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge(golden):
 
 
 @pytest.mark.slow
-def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
+def test_a_policy_that_changes_during_a_produce_is_checked_only_if_it_is_logged():
     (lines,) = stored("policy-within-a-produce")
     placing = lines[200]
     stamps = placing["before"], placing["effects"][0]["view"]

@@ -1,4 +1,10 @@
-"""`judge` on the event logs and recordings of clusters that have repairs."""
+"""`judge` on the event logs and recordings of clusters that have repairs.
+
+A *repair* is one of our changes to Malachi's protocol. For example, with `keep-latch` a store goes
+on refusing batches for a copy that it has dropped, and with `keep-edge` the control plane remembers
+where a range ends after its last segment expires. An event is *impossible* if no correct node could
+have logged it.
+"""
 
 import json
 import re
@@ -23,12 +29,14 @@ ALL = tuple(REPAIRS)
 
 
 def log_with(repairs, seed, actions=30):
+    """Return the event log of a simulated run with these repairs."""
     schedule = schedule_of(str(seed), Shape(repairs=repairs, actions=actions))
     members = [LocalMember(repairs=repairs) for _ in range(schedule.shape.frontends)]
     return list(event_log_lines(play(schedule, members)))
 
 
 def saved(path, lines):
+    """Write these values to a file as JSON lines, and return its path."""
     path.write_text("".join(f"{json.dumps(each)}\n" for each in lines))
     return str(path)
 
@@ -147,6 +155,7 @@ STORED, REFUSED = {"ok": 0}, {"error": ["sealed", 1]}
 
 
 def log_of(kinds, repairs, *events):
+    """Return a complete log of these events, whose header declares the kinds and the repairs."""
     header = {"format": "malachi-events/1", "kinds": kinds, "skew_ms": 0, "repairs": repairs}
     lines = [{"node": "b1", "n": n, "time": 1000 * n, **each} for n, each in enumerate(events, 1)]
     return [header, *lines, {"footer": {"events": len(lines)}}]
@@ -186,6 +195,7 @@ def test_a_store_that_had_no_copy_keeps_no_latch():
 
 
 def entries(*commands, first=1):
+    """Return the control plane's events for (command, reply) pairs, from the index `first` on."""
     return [
         {"event": "command", "index": index, "command": command, "reply": reply}
         for index, (command, reply) in enumerate(commands, first)
@@ -193,6 +203,7 @@ def entries(*commands, first=1):
 
 
 def snapshot(index, segments, **topic):
+    """Return a snapshot with one range. A segment is [number, start, length, replicas, moves]."""
     unheld = dict.fromkeys(("counter", "sequence", "head", "roll", "fence"))
     block = {"unrecovered": False, "block": [0, 16, 16, "active", []], "segments": segments}
     listed = {"state": "active", "policy": None, "keyspace_size": 16, "next_range_seq": 1}
@@ -204,6 +215,7 @@ def snapshot(index, segments, **topic):
 
 
 def commit(offset):
+    """Return the (command, reply) pair of a successful commit of this offset."""
     return ["commit_offset", "g", "t", [[RANGE, [0, offset]]]], "ok"
 
 
@@ -213,6 +225,7 @@ SEALED = CREATED, OPENED, (["seal_segment", S0, 1, 43, 1000], "ok")
 EXPIRED = *SEALED, (["delete_segment", S0], "ok")
 MOVED = *SEALED, (["set_segment_replicas", S0, ["b2"]], "ok")
 EDGE = [[0, 1, 0, ["b1"]]]
+"""What `keep-edge` leaves of the expired segment: an empty one at its end offset, 1."""
 
 
 @pytest.mark.parametrize(
@@ -243,6 +256,8 @@ EDGE = [[0, 1, 0, ["b1"]]]
     ],
 )
 def test_a_later_snapshot_has_what_a_repair_keeps(repair, commands, forgets, keeps):
+    """`forgets` is a snapshot that violates the repair, and `keeps` one that does not."""
+
     def clauses(repairs, last):
         report = judged(log_of(["command"], repairs, *entries(*commands), last))
         assert not report.flaws
@@ -286,6 +301,7 @@ def test_a_recording_that_lacks_a_repair_is_reported_with_its_clause(
 
 @pytest.mark.parametrize(("index", "code"), [(5, Exit.BROKEN), (6, Exit.UNDETERMINED)])
 def test_a_forgotten_edge_is_undecided_if_the_topic_may_be_a_new_one(index, code):
+    """Two missing commands could delete and recreate the topic, but one could not."""
     log = log_of(["command"], ["keep-edge"], *entries(*EXPIRED), snapshot(index, []))
 
     assert judged(log).exit(["commands"]) == code

@@ -25,11 +25,15 @@ __all__ = ["judge"]
 
 DATA = Path(__file__).parents[2] / "data" / "logs"
 NOW = 1_772_330_400_000
+"""A time in 2026, in milliseconds since 1970."""
 PER_MILLISECOND = {"s": 0.001, "us": 1_000, "ns": 1_000_000}
 
 
 def sealing(factor, delay, **header):
-    """A log whose fence is logged so many milliseconds after the seal that rests on it."""
+    """A log whose fence is logged so many milliseconds after the seal that rests on it.
+
+    Each time is multiplied by `factor`, to write it in another unit.
+    """
     events = [*OPENED, SEALED, fence(2)]
     times = [NOW + each for each in (1_000, 2_000, 3_000, 3_000 + delay)]
     first = {"format": FORMAT, "kinds": ["command", "fence"], "skew_ms": 50, "since": 0, **header}
@@ -68,7 +72,9 @@ def test_times_in_another_unit_are_refused_until_the_header_names_it(
         (4, {"time": 10**300}),
     ],
 )
-def test_one_time_in_another_unit_accuses_nobody(judge, line, change, golden):
+def test_a_single_time_in_another_unit_is_an_input_error_and_no_violation(
+    judge, line, change, golden
+):
     lines = sealing(1, 20)
     lines[line] |= change
 
@@ -86,9 +92,11 @@ SHAPES = {
     "numbered": lambda node: ["broker", BROKERS.index(node)],
     "object": lambda node: {"name": "store", "node": node},
 }
+"""Ways in which an Elixir cluster may name the broker on a node."""
 
 
 def renamed(term, shape):
+    """Return a JSON value with each broker's name replaced by `shape(name)`."""
     if isinstance(term, dict) and term and term.keys() <= {*BROKERS}:
         return [[shape(name), each] for name, each in term.items()]
     if isinstance(term, dict):
@@ -100,12 +108,14 @@ def renamed(term, shape):
 
 @cache
 def simulated(seed, faulty):
+    """Return the event log of a simulated run as JSON; `faulty` names a seeded defect, if any."""
     return json.dumps(
         list(event_log_lines(run_of(seed, faulty and faulty_broker_named(faulty), actions=40)))
     )
 
 
 def verdict(lines):
+    """Return what must not depend on names: the exit code, the violations and the coverage."""
     report = judged(lines)
     found = [(each.place.line, each.clause) for each in (*report.impossible, *report.harm)]
     return report.exit(), found, list(report.coverage())
@@ -145,15 +155,20 @@ def test_logs_of_running_nodes_are_read_and_a_seal_without_a_fence_is_named(judg
 
 
 def request(*records):
+    """Return an OpenTelemetry export request with these log records."""
     return {"resourceLogs": [{"resource": None, "scopeLogs": [{"logRecords": list(records)}]}]}
 
 
 def record(body, **more):
+    """Return an OpenTelemetry log record with this body."""
     return {"timeUnixNano": str(NOW * 10**6), "body": typed(body), **more}
 
 
 def around(foreign, last=89, footer=None):
-    """One request in which a fence, a foreign record and an append follow each other."""
+    """One request in which a fence, a foreign record and an append follow each other.
+
+    By default the append is refused, as it must be. With another `last`, it wrongly succeeds.
+    """
     header = {"format": FORMAT, "kinds": ["append", "fence"], "since": 0}
     reply = {"error": ["sealed", 90]} if last == 89 else {"ok": last}
     bodies = [header, fence(90), append(2, reply), {"footer": footer or {"events": 2}}]
@@ -175,6 +190,7 @@ FOREIGN = {
     "another encoding": record("LATIN"),
     "a large number": record("x", attributes=[{"key": "id", "value": typed(2**70)}]),
 }
+"""Log records of other software, which may share a request with our events."""
 
 
 @pytest.mark.parametrize("kind", FOREIGN)
@@ -262,6 +278,7 @@ def test_an_array_and_indented_objects_are_read(judge, write):
 
 
 def any_value(random, depth=0):
+    """Return a random JSON object whose strings are full of brackets and quotes."""
     if depth > 3 or (depth and random.random() < 0.4):
         return "".join(random.choices('{}[]",\\ \né', k=random.randrange(5)))
     values = [any_value(random, depth + 1) for _ in range(random.randrange(4))]

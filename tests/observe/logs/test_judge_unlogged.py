@@ -1,4 +1,8 @@
-"""What `judge` deduces about calls that have no event."""
+"""What `judge` deduces about calls that have no event.
+
+A frontend logs its state (a *stamp*) with each call, and counts the calls that it does not log. The
+change between two stamps must be one that those calls can make. A refresh is four calls.
+"""
 
 from functools import partial
 from random import Random
@@ -17,12 +21,19 @@ from tests.observe.logs.test_judge_logs import log
 from tests.observe.logs.test_judge_losses import RANGE
 
 OPEN = RANGE | {"counter": 5, "sequence": 1, "head": [0, 0, 9, ["b"]], "roll": [0, 0, "b", 7]}
+"""A range whose active segment is being rolled.
+
+`head` is [number, start, bytes, replicas], and `roll` is [number, start, primary, fence sent at].
+"""
 SEALED = {"segments": [[0, 0, 3, ["b"]]]}
+"""The change by which the frontend's view lists that segment as sealed at 3."""
 CLOSED = SEALED | {"head": None, "roll": None, "counter": 3}
+"""The same, after the frontend has also stopped using the segment."""
 NONE = dict.fromkeys(SETS, 0)
 
 
 def looking(unlogged, *ranges, journal=0):
+    """Return a read-only call that shows these ranges, and these counts of unlogged calls."""
     call = {"event": "unrecovered", "node": "f", "incarnation": 1, "args": {"range": ["t", 0]}}
     return call | {"before": {"ranges": ranges, "journal": journal}, "unlogged": unlogged}
 
@@ -62,7 +73,7 @@ def test_one_seal_closes_one_range_and_journals_one_command(seals, is_wrong):
 
 
 @pytest.mark.parametrize("counts", [3, [], {"seal": -1}, {"seal": "many"}, {"seals": 1}])
-def test_counts_that_cannot_be_read_are_told(counts):
+def test_invalid_counts_of_unlogged_calls_are_an_input_error(counts):
     assert log(looking(counts, OPEN), kinds=()).exit() == Exit.USAGE
 
 
@@ -76,7 +87,7 @@ def test_views_of_one_index_are_compared_without_the_replicated_log():
 @pytest.mark.slow
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(3))
-def test_unlogged_calls_may_use_freedoms_and_remedies(seed):
+def test_unlogged_calls_may_use_any_allowed_alternative_to_the_reference(seed):
     def call(random, op, front, *rest):
         others = [each.operation for each in alternative_calls(op, front) if not each.bring]
         return random.choice([OPERATIONS[op], *others]).run(front, *rest)

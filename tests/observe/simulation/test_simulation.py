@@ -1,4 +1,10 @@
-"""`malachi-model cluster`: seeds, blame, shrinking, cases and steering."""
+"""`malachi-model cluster`: seeds, blame, shrinking, cases and steering.
+
+A *mismatch* is a call that the specification does not allow, and *harm* is a broken guarantee to
+clients. Harm without a mismatch is a bug of the protocol itself. The JSON report lists mismatches
+under `departures`, and such bugs under `holes`. `LocalMember()` is the reference as a frontend, and
+names such as D02 are seeded defects. *Steering* mutates the seeds that reach new code.
+"""
 
 import json
 import os
@@ -63,6 +69,7 @@ MODEL = (sys.executable, "-m", "malachi_model.checker")
 
 
 def reported(capsys, *arguments):
+    """Run `cluster`, and return its exit code and its validated JSON report."""
     code = run(["cluster", "--format", "json", *map(str, arguments)])
     report = json.loads(capsys.readouterr().out)
     jsonschema.validate(report, json.loads(schema_text("cluster")))
@@ -70,6 +77,7 @@ def reported(capsys, *arguments):
 
 
 def hole_in(report, kind):
+    """Return the report's only protocol bug with this kind of harm."""
     (hole,) = (each for each in report["holes"] if each["harm"]["kind"] == kind)
     return hole
 
@@ -88,11 +96,12 @@ def scripted(*lines, replicas=3):
 
 
 @pytest.mark.slow
-def test_seeds_begin_every_declared_act(monkeypatch):
+def test_every_kind_of_action_occurs_in_some_seed(monkeypatch):
     missing, step = {name for name, act in ACTS.items() if act.kind}, simulator.Simulation.step
 
     def noting(cluster, task, action=None):
-        missing.discard(action and task.name == action.name and task.name)
+        if action and task.name == action.name:
+            missing.discard(task.name)
         step(cluster, task, action)
 
     monkeypatch.setattr(simulator.Simulation, "step", noting)
@@ -103,7 +112,7 @@ def test_seeds_begin_every_declared_act(monkeypatch):
     assert missing == set()
 
 
-def test_each_fault_switches_its_own_acts_on():
+def test_a_fault_action_is_drawn_only_if_its_fault_is_enabled():
     def drawn(*faults):
         schedules = (schedule_of(str(seed), Shape(faults=faults)) for seed in range(40))
         return {each.name for schedule in schedules for each in schedule.actions}
@@ -119,7 +128,7 @@ def test_each_fault_switches_its_own_acts_on():
     ("line", "lines_of"),
     [("t moves to a new vnode", event_log_lines), ("f1 deletes t", client_history_lines)],
 )
-def test_a_file_ends_without_a_footer_where_its_format_cannot_follow(line, lines_of):
+def test_an_output_ends_without_a_footer_at_a_step_that_its_format_cannot_express(line, lines_of):
     first, again = "f1 produces a0 and waits", ("f1 creates t", "f1 produces b0 and waits")
     *whole, footer = lines_of(scripted(first))
 
@@ -158,7 +167,7 @@ def test_steering_does_not_depend_on_the_order_of_a_map():
 
 
 @pytest.mark.slow
-def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, capsys):
+def test_a_mismatch_is_shrunk_to_a_case_that_fails_only_the_defective_broker(tmp_path, capsys):
     code, report = reported(
         capsys, "--frontends", "D58,reference", "--actions", 15, "--out", tmp_path
     )
@@ -192,7 +201,9 @@ def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
 
 
 @pytest.mark.slow
-def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_path, capsys):
+def test_harm_among_correct_frontends_is_a_protocol_bug_and_fails_only_with_strict(
+    tmp_path, capsys
+):
     seed = next(n for n in range(99) if run_of(n, actions=20, faults=("expire",)).harm)
     given = ("--seed", seed, "--actions", 20, "--faults", "expire")
 
@@ -206,7 +217,7 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
 
 
 @pytest.mark.slow
-def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
+def test_a_violation_without_harm_to_clients_is_reported_as_a_protocol_bug(capsys):
     def is_only_broken(seed):
         played = run_of(seed, actions=30, faults=())
         return not played.harm and any(violations_in(played, ["f1", "f2", "f3"]))
@@ -228,6 +239,7 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
 
 
 HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
+"""Script lines in which f1 refreshes while the topic is held for a migration."""
 
 
 @pytest.mark.parametrize(
@@ -262,7 +274,7 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
     ],
     ids=["F78", "F79", "F14", "by the hole of its step", "F42"],
 )
-def test_a_broken_invariant_is_attributed_to_its_hole(lines, invariant, finding, hole):
+def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, finding, hole):
     found = next(violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"]))
 
     assert (found.invariant, hole in found.holes) == (invariant, True)
@@ -271,7 +283,7 @@ def test_a_broken_invariant_is_attributed_to_its_hole(lines, invariant, finding,
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "hole"), [(1009, "moved-head"), (1102, "unread-vnode")])
-def test_a_rare_breach_belongs_to_its_hole_and_to_no_finding_of_another(seed, hole, capsys):
+def test_a_rare_violation_is_not_attributed_to_another_known_bug(seed, hole, capsys):
     _, report = reported(capsys, "--seed", seed)
 
     (found,) = (each for each in report["holes"] if hole in each["holes"])
@@ -293,7 +305,7 @@ def test_a_record_that_nobody_acknowledged_breaks_no_invariant(lines):
     assert [*violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"])] == []
 
 
-def test_a_breach_of_closed_head_hides_no_broken_invariant_of_a_rule():
+def test_a_futile_retry_does_not_hide_a_later_violation():
     futile = "f1 produces a0", "f2 rolls", "f1 produces b0 and waits", "f1 produces c0"
 
     played = scripted(*futile, "f2 splits r0", "f1 commits r1 at 0.1 for g")
@@ -302,7 +314,7 @@ def test_a_breach_of_closed_head_hides_no_broken_invariant_of_a_rule():
 
 
 @pytest.mark.slow
-def test_a_breach_of_closed_head_is_reported_and_hides_no_other(capsys):
+def test_a_futile_retry_and_a_loss_in_one_run_are_both_reported(capsys):
     campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", "lost"}
     played = next(each for each in campaign.play_seeds("1", 99) if each.reported.keys() == kinds)
 
@@ -313,7 +325,8 @@ def test_a_breach_of_closed_head_is_reported_and_hides_no_other(capsys):
     assert report["runs_with_holes"] == 1
 
 
-def test_a_breach_is_isolated_only_if_every_hole_that_explains_it_breaks_nothing_else():
+def test_a_violation_is_isolated_only_if_its_known_bugs_violate_nothing_else():
+    # Three bugs, each with the invariants that it violates.
     known = Tolerance((("narrow", ("a",)), ("wide", ("a", "b")), ("other", ("b",))))
     opened = [{"narrow"}, {"narrow", "other"}, {"narrow", "wide"}, {"other"}, set()]
 
@@ -336,7 +349,7 @@ def test_shrinking_keeps_exactly_the_actions_and_faults_that_a_failure_needs(see
 
     calm = [each._replace(faults=frozenset()) for each in needed[1:]]
     assert shrinker.smallest.actions == (needed[0]._replace(faults=faults), *calm)
-    assert shrinker.smallest.settings[:2] == (1, 1)
+    assert (shrinker.smallest.settings.topics, shrinker.smallest.settings.replicas) == (1, 1)
     assert len(tried) == len(set(tried)) < 70
 
 
@@ -380,7 +393,7 @@ def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
 
 
 @pytest.mark.slow
-def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
+def test_the_report_says_if_a_saved_case_does_not_reproduce_its_harm(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if harm_kinds(e) == {"position"})
     run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
@@ -393,7 +406,7 @@ def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, gol
 
 
 @pytest.mark.slow
-def test_a_broker_that_closes_a_hole_does_not_depart():
+def test_a_broker_that_fixes_known_bugs_has_no_mismatch():
     calls = {op: several[-1].operation.run for op, several in remedied_calls().items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
 
@@ -443,6 +456,8 @@ def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys
 
 
 def without_state(adapter):
+    """Return a frontend that runs this adapter at level L2, at which it reports no state."""
+
     class Shy:
         def handle(self, message, effect):
             said = adapter.handle(message, effect)
@@ -521,7 +536,7 @@ def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch
 
 
 @pytest.mark.slow
-def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys):
+def test_a_false_skip_of_a_stored_record_is_reported_as_a_loss(capsys):
     """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
     name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
     passed = "no_cursor_passes_a_promised_record"  # the same page breaks it, and it comes first
@@ -551,7 +566,7 @@ def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatc
 
 
 @pytest.mark.slow
-def test_steering_mutates_seeds_and_tells_what_it_never_reached():
+def test_steering_mutates_seeds_reproducibly_and_lists_the_rules_never_reached():
     code, campaign = rolling.record_seal.__code__, Campaign([LocalMember()] * 3, Shape(actions=15))
 
     last = list(campaign.play_seeds("1", 10, needs_steps=True))[-1]

@@ -27,7 +27,7 @@ def departs(broker, first, seeds):
 @pytest.mark.slow_except("D10")
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("name", CAUGHT)
-def test_a_faulty_broker_departs_within_a_generous_number_of_seeds(name):
+def test_each_defective_broker_is_caught_within_a_generous_number_of_seeds(name):
     """The run behind a seed belongs to one release, so the limit is far above what was needed."""
     caught = CAUGHT[name]
 
@@ -35,5 +35,5 @@ def test_a_faulty_broker_departs_within_a_generous_number_of_seeds(name):
 
 
 @pytest.mark.slow
-def test_the_reference_does_not_depart():
+def test_the_reference_has_no_mismatch():
     assert not departs(None, "1", 15)

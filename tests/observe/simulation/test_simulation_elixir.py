@@ -24,9 +24,11 @@ EDITS = {
     CALL: f"Recorded.at(name, fn -> {CALL} end)",
     SERVE: f"Recorded.start(__DIR__)\n{SERVE}\nMalachi.Recorder.stop()",
 }
+"""Replacements in the adapter's source that pass its calls through the recorder."""
 
 
 def printed(*arguments):
+    """Run a command, and return its exit code and its output."""
     with redirect_stdout(StringIO()) as out:
         return run(arguments), out.getvalue()
 
@@ -78,7 +80,7 @@ def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
     assert '"value"' not in path.read_text("utf-8")
 
 
-def test_the_recorder_tells_the_options_by_which_a_segment_was_placed(played):
+def test_the_recorder_logs_the_options_that_placed_a_segment(played):
     header, *events = lines_of(played[0] / "frontends.jsonl")
     placing = next(each for each in events if "options" in each)
     placing["options"]["brokers"] = ["elsewhere"]

@@ -13,7 +13,9 @@ from malachi_model.spec.replies import Ok
 
 REQUEST = {"primary": "b1", "offset": 3, "max": 1}
 MISSING = Mismatch("effect (read)", REQUEST, UNSAID)
+"""The frontend left out a read that it had to make."""
 UNASKED = Mismatch("effect (read)", UNSAID, REQUEST)
+"""The frontend made a read that is not allowed."""
 
 
 @pytest.mark.parametrize(

@@ -46,6 +46,7 @@ def test_the_log_of_a_run_without_faults_passes():
 @pytest.mark.slow
 def test_a_copy_that_healing_replaces_is_logged_as_dropped():
     def is_replacing(run):
+        """Return whether a store drops a copy and gets a new one at the same time."""
         stored = [each for each in run.steps if isinstance(each, StoreStep)]
         return any(
             (one.name, other.name) == ("drop", "copy") and one[:2] == other[:2]
@@ -62,5 +63,5 @@ def test_the_endless_log_of_the_benchmarks_has_no_impossible_event():
     assert judged(islice(endless_log(20), 900)).impossible == []
 
 
-def test_spaces_in_a_list_of_faults_mean_nothing():
+def test_spaces_in_a_list_of_faults_are_ignored():
     assert parse_names("fault", "a, none , b", ["a", "b", "c"]) == ("a", "b")

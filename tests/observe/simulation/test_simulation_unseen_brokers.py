@@ -11,7 +11,7 @@ from tests.support.unseen_brokers import FAULTY_BROKERS
 @pytest.mark.slow_except(every=4)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("faulty", FAULTY_BROKERS, ids=lambda each: each.name)
-def test_some_seed_shows_a_departure_in_a_faulty_call(faulty):
+def test_some_seed_shows_a_mismatch_in_the_defective_call(faulty):
     members = [LocalMember(faulty), LocalMember(faulty), LocalMember()]
     runs = (play(schedule_of(str(n), Shape()), members, until_departure=True) for n in range(150))
 

@@ -40,11 +40,13 @@ def free_port():
 
 
 def release_of(erl):
+    """Return the OTP release of an `erl` program."""
     asked = [erl, "-noinput", "-eval", "io:put_chars(erlang:system_info(otp_release)), halt()."]
     return int(subprocess.run(asked, check=True, capture_output=True, timeout=60).stdout)
 
 
 def eventually(holds):
+    """Wait until a condition holds, and fail after a minute."""
     deadline = time.monotonic() + 60
     while not holds():
         assert time.monotonic() < deadline
@@ -53,6 +55,7 @@ def eventually(holds):
 
 @contextmanager
 def running(*argv, **options):
+    """Run a process during the `with` block, and kill it afterwards."""
     with subprocess.Popen(list(map(str, argv)), text=True, **options) as process:
         try:
             yield process
@@ -84,6 +87,7 @@ def environment(otp, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def modules(otp, environment, tmp_path_factory):
+    """The folder with the compiled broker, and with `Work`, the module that drives it."""
     folder = tmp_path_factory.mktemp("ebin")
     sources = [each for each in ELIXIR.glob("malachi/*.ex") if each.name != "signatures.ex"]
     sources += [*ELIXIR.glob("node/*.ex"), *ELIXIR.glob("today/*.ex")]
@@ -112,6 +116,7 @@ class Node:
 
 @contextmanager
 def started(name, otp, environment, modules):
+    """Run an Elixir node during the `with` block. Its broker starts only with `Work.start()`."""
     argv = otp / "elixir", "--name", name, "--erl", LOOPBACK, "-pa", modules, "-e", "Work.serve()"
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with running(*argv, env=environment, **pipes) as process:
@@ -122,6 +127,7 @@ def started(name, otp, environment, modules):
 
 @pytest.fixture(scope="module")
 def node(otp, environment, modules):
+    """A node with a running broker, which the tests of this module share."""
     with started("broker@127.0.0.1", otp, environment, modules) as found:
         found.value_of("Work.start()")
         yield found
@@ -162,7 +168,7 @@ def lines_in(text):
 
 
 @pytest.mark.slow
-def test_the_log_of_a_correct_node_is_whole_and_possible(
+def test_the_traced_log_of_a_correct_node_is_complete_and_passes(
     node, environment, command, tmp_path, golden
 ):
     path = tmp_path / "events.jsonl"
@@ -186,6 +192,7 @@ def test_the_log_of_a_correct_node_is_whole_and_possible(
     assert events["read_consume", f"{node.name}/Malachi.LogBroker"] == 6
     assert events["read_consume", f"{node.name}/readers"] == 6
     assert events["drop", str(["store", node.name])] == 2
+    # Neither the records' contents nor the cookie may reach the log.
     assert not any(each in text for each in ("private", "key 1", COOKIE))
 
 
@@ -293,6 +300,7 @@ def test_a_node_is_refused_until_its_broker_runs_and_leaves_a_gap_when_it_dies(
 
 @contextmanager
 def bare_node(erl, name, environment):
+    """Run a plain Erlang node, without Elixir or a broker, during the `with` block."""
     argv = erl, "-noinput", "-name", name, *LOOPBACK.split(), "-eval", 'io:format("up~n").'
     with running(*argv, env=environment, stdout=subprocess.PIPE) as process:
         assert process.stdout.readline() == "up\n"
