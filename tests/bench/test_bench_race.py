@@ -50,7 +50,7 @@ def test_the_defect_breaks_an_invariant_in_six_steps() -> None:
     assert found.depth == 6
 
 
-def test_the_defect_lets_an_acknowledged_record_stand_behind_the_end_in_ten_steps() -> None:
+def test_the_defect_leaves_an_acknowledged_record_beyond_the_end_in_ten_steps() -> None:
     found = explore(DEFECT, ["AckBelowEnd"])
 
     assert (found.broken, found.depth) == ("AckBelowEnd", 10)
@@ -88,7 +88,7 @@ def test_the_counts_of_spin_leave_the_initial_state_out_of_the_transitions() -> 
     ],
     ids=["an error", "a bound met", "no counts"],
 )
-def test_a_search_of_spin_that_is_not_whole_is_refused(output: str) -> None:
+def test_the_output_of_an_incomplete_spin_search_is_refused(output: str) -> None:
     with pytest.raises(FailedError):
         spin.counts(output)
 
@@ -121,7 +121,7 @@ def test_a_search_of_rumur_with_an_error_is_refused() -> None:
         "3 states",
     ],
 )
-def test_json_of_a_search_that_is_not_whole_is_refused(output: str) -> None:
+def test_the_json_of_an_incomplete_search_is_refused(output: str) -> None:
     with pytest.raises(FailedError):
         pythons.counts(output)
 
@@ -233,7 +233,9 @@ def test_an_entrant_with_wrong_counts_is_named(tmp_path: Path) -> None:
     assert not any(line.startswith("one") for line in said)
 
 
-def test_at_a_size_nobody_knows_the_entrants_are_held_to_each_other(tmp_path: Path) -> None:
+def test_checkers_are_compared_with_each_other_when_the_true_counts_are_unknown(
+    tmp_path: Path,
+) -> None:
     entrants = (_saying("one", 5, 6), _saying("other", 5, 7))
 
     lanes = _race(tmp_path, *entrants, size=Size(1, 1, 1))
@@ -241,7 +243,7 @@ def test_at_a_size_nobody_knows_the_entrants_are_held_to_each_other(tmp_path: Pa
     assert race.strangers(lanes) == ["other found (5, 7), one (5, 6)"]
 
 
-def test_our_command_runs_once_more_and_is_what_others_are_compared_with(tmp_path: Path) -> None:
+def test_the_first_run_of_our_checker_is_reported_separately(tmp_path: Path) -> None:
     told = f'{sys.executable} -c \'print("{{{{\\"states\\": {{F}}, \\"transitions\\": {{B}}}}}}")\''
 
     lanes = _race(tmp_path, pythons.ours(told), size=Size(1, 1, 1))
@@ -270,7 +272,9 @@ def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_an_entrant_that_overran_says_how_many_times_ours_that_is(tmp_path: Path) -> None:
+def test_a_checker_that_times_out_is_reported_with_a_lower_bound_relative_to_ours(
+    tmp_path: Path,
+) -> None:
     entrant = Entrant("slow", "slow", _sleeping)
     rules = race.Rules(runs=1, long=60, limit=1)
 

@@ -55,7 +55,7 @@ def test_only_the_scopes_that_ran_a_changed_rule_are_searched_again(copy):
     assert cached(copy.run("check", *both)) == [*both]
 
 
-def test_a_new_sentence_of_a_scope_keeps_its_verdict_and_a_new_setting_does_not(copy):
+def test_a_cached_verdict_survives_a_new_scope_description_but_not_a_new_setting(copy):
     text = (copy.root / SCOPES).read_text()
 
     with copy.edited(SCOPES, text.replace('sentence = "', 'sentence = "so ')):
@@ -93,7 +93,7 @@ READS = {
 
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("kind", READS)
-def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(
+def test_a_cached_pass_is_not_reused_when_an_external_input_breaks_a_rule(
     copy, kind, monkeypatch, golden
 ):
     top, slack = READS[kind]
@@ -399,7 +399,7 @@ def test_the_audit_has_no_complaint_about_real_scopes():
         "pass\nLIMIT = limit\ndef unused():",
     ],
 )
-def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, golden):
+def test_a_programming_error_in_a_rule_is_reported_with_its_line(copy, line, golden):
     text = copy.with_first_line(ROLLING, "record_seal", line)
     at = text[: text.index(f"    {line}")].count("\n") + 1 + ("LIMIT" in line)
 

@@ -208,7 +208,7 @@ def test_the_command_of_a_failure_shows_what_each_step_changes(check):
     assert before_the_verdict(again).endswith(": malachi-model check D02")
 
 
-def test_a_failing_shard_names_the_command_and_says_that_it_is_a_part(check, golden):
+def test_a_failing_shard_prints_the_command_to_reproduce_and_says_that_it_is_partial(check, golden):
     code, said = check(toys(4, most=1), "--shard", "1/2")
 
     assert code == Exit.BROKEN

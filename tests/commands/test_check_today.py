@@ -97,7 +97,7 @@ def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apa
 @pytest.mark.slow
 @pytest.mark.long_except("foreign-append")
 @pytest.mark.parametrize("patch", MISTAKES, ids=lambda patch: patch.stem)
-def test_a_mistake_in_todays_rules_is_broken(tmp_path, patch):
+def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path, patch):
     copy = Checkout(tmp_path)
 
     with patched(copy, patch):

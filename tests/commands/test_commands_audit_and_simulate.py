@@ -43,7 +43,7 @@ def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, 
     ],
     ids=["lasso", "unfair", "lost", "stuck"],
 )
-def test_what_is_not_reached_as_the_model_says_exits_1(
+def test_a_missed_goal_of_the_model_exits_1(
     model: Model, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     stands_for(monkeypatch, model)
@@ -101,7 +101,7 @@ def test_a_complaint_of_the_audit_exits_1(
         validator("check").validate(json.loads(said))
 
 
-def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
+def test_all_shortest_counterexamples_are_printed_on_request(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
@@ -118,7 +118,7 @@ def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
     assert len(report["scopes"][0]["traces"]) == 4
 
 
-def test_walks_that_break_nothing_say_that_this_proves_nothing(
+def test_passing_random_walks_say_that_they_prove_nothing(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["simulate", "roll", "--runs", "3", "--steps", "20"])

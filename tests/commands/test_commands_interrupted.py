@@ -57,7 +57,7 @@ def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str],
     ],
 )
 @pytest.mark.linux("/dev/full and /proc")
-def test_a_stream_that_takes_nothing_gets_one_line_and_the_right_code(
+def test_an_unwritable_output_stream_gives_one_error_line_and_the_right_exit_code(
     line: str, code: Exit, golden
 ) -> None:
     command = f"{sys.executable} -m malachi_model.checker {line}"
@@ -71,7 +71,7 @@ def test_a_stream_that_takes_nothing_gets_one_line_and_the_right_code(
     golden(line.split(), done.stderr)
 
 
-def test_python_that_strips_the_laws_of_their_sentences_is_refused() -> None:
+def test_python_with_docstrings_stripped_is_refused() -> None:
     command = [sys.executable, "-OO", "-m", "malachi_model.checker", "check", SMALL]
 
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -154,7 +154,9 @@ def test_an_interrupt_shows_the_defects_that_were_searched_before_it(
     assert report["unsearched"] == ["D09"]
 
 
-def test_a_complaint_moves_no_cursor(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_error_message_contains_no_terminal_escape_codes(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     run(["check", "a\nb\x1b[2J"])
 
     assert "\x1b" not in one_line(capsys.readouterr().err)

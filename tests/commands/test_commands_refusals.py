@@ -73,7 +73,7 @@ def test_a_setting_is_given_once(
 
 
 @pytest.mark.slow
-def test_what_may_be_repeated_is_and_so_is_what_stands_behind_two_dashes() -> None:
+def test_only_repeatable_options_and_program_arguments_may_be_given_twice() -> None:
     only = ("--only", "core-a-keyspace-*", "--only", "core-a-topic-needs-*")
     program = ("--", "/no/such/program", "--seed", "1", "--seed", "2")
 
@@ -81,7 +81,7 @@ def test_what_may_be_repeated_is_and_so_is_what_stands_behind_two_dashes() -> No
     assert run(["conform", "run", "--tcp", "--tcp", *program]) == Exit.USAGE
 
 
-def test_a_program_that_is_missing_is_told_and_not_its_repeated_settings(
+def test_the_error_names_a_missing_program_and_ignores_its_repeated_options(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     run(["conform", "run", "--", "/no/such/program", "--seed", "1", "--seed", "2"])
@@ -142,7 +142,7 @@ def number_options(command: click.Command, path: tuple[str, ...] = ()) -> Iterat
 
 
 @pytest.mark.parametrize("option", [*number_options(cli)], ids=" ".join)
-def test_what_is_no_number_is_refused_in_one_line(
+def test_a_numeric_option_refuses_an_invalid_number_in_one_line(
     option: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     for value in ("nan", "-inf", "0x10", "", "1e3x"):
@@ -156,7 +156,7 @@ def test_what_is_no_number_is_refused_in_one_line(
 
 
 @pytest.mark.parametrize("seconds", [float("inf"), 1e300, 1e7])
-def test_the_solver_takes_any_time(seconds: float) -> None:
+def test_the_solver_accepts_any_timeout(seconds: float) -> None:
     asked = Solver(seconds)
 
     assert asked.satisfying_values() == {}

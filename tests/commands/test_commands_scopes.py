@@ -59,7 +59,7 @@ BOUNDED = (*SCOPES, *filter(None, map(scope_named, OTHERS)))
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", BOUNDED, ids=lambda scope: scope.name)
-def test_every_bound_is_told_to_its_end_and_counts_in_words_that_fit(scope: Scope) -> None:
+def test_every_bound_is_described_in_a_complete_phrase_with_correct_plurals(scope: Scope) -> None:
     for text in scope.build().bounds.values():
         assert re.search(r"[\w)\]]$", text), text
         assert not re.search(r"\b(for|of|at most|with|through)$", text), text

@@ -58,7 +58,7 @@ def test_an_option_leads_to_the_clauses_in_which_it_stands(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["view", "head", "counter", "primary", "edge", "end"])
-def test_a_noun_of_the_first_page_is_told(name: str) -> None:
+def test_a_term_from_the_first_page_of_the_spec_can_be_looked_up(name: str) -> None:
     assert f"*{name}*" in find(name).text
 
 
@@ -157,7 +157,7 @@ def test_no_name_lists_the_chapters(capsys: pytest.CaptureFixture[str]) -> None:
     assert "- `healing`: " in capsys.readouterr().out
 
 
-def test_programs_get_what_the_schema_says(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_json_of_spec_matches_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
     run(["spec", "already_sealed", "P1", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)

@@ -30,7 +30,7 @@ def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int
 
 
 @pytest.mark.slow
-def test_what_both_catch_and_what_only_the_search_does_stand_in_one_table(
+def test_one_table_shows_which_defects_the_search_and_the_prover_catch(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """[ROL-6] With the law of each, and the reason where the prover does not look."""
@@ -43,7 +43,9 @@ def test_what_both_catch_and_what_only_the_search_does_stand_in_one_table(
 
 
 @pytest.mark.slow
-def test_the_same_is_told_to_machines(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_says_whether_the_search_and_the_prover_catch_a_defect(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     code, report = report_of(["D09"], capsys)
 
     assert code == Exit.OK
@@ -84,7 +86,7 @@ def test_a_defect_that_is_refuted_no_more_is_a_failure(
         (OTHER, False, False, "neither"),
     ],
 )
-def test_who_catches_a_defect_is_one_of_four(
+def test_a_defect_is_classified_as_caught_by_search_prover_both_or_neither(
     defect: Defect, is_caught: bool, is_refuted: bool, expected: str
 ) -> None:
     trace = Trace({}, (), LawReport(defect.caught_by, "", "", "broken"))

@@ -76,7 +76,7 @@ def test_a_scope_without_clients_names_a_random_run_that_does_harm(check):
     assert re.search(r"in a random run, .* \(malachi-model simulate .*--seed \d+", harm_of(said))
 
 
-def test_the_act_of_the_audit_that_an_edit_changes_is_marked(check):
+def test_the_report_marks_the_step_of_the_final_audit_that_an_edit_changes(check):
     edit = "reference/reading.py", "read_consume", "max_records += 1"
 
     lines = check(edit, "run-repaired:steps=1: f1 produces a0 b0 c0 at once").splitlines()
@@ -96,7 +96,7 @@ def test_a_hole_is_marked_in_its_own_script_unless_an_edit_has_changed_the_run(c
     assert "known counterexample" not in said
 
 
-def test_shrinking_changes_nothing_before_an_act_that_no_state_offers():
+def test_shrinker_keeps_steps_before_a_refused_request():
     lines = "f2 refreshes", "f1 splits r0", "f1 splits r0 at once in vain", "f2 is asked"
     failed = Player(Script(), REFERENCE)
     for number, line in enumerate(lines, 1):

@@ -73,7 +73,7 @@ def played(sample: str, name: str, folder: Path) -> ScenarioResult:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("produce", ["tally", "plan"])
-def test_a_sample_that_owes_no_roll_at_the_very_threshold_fails_in_roll(
+def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
     produce: str, tmp_path: Path
 ) -> None:
     """[ROL-11] The tally reaches the threshold where it is equal to it."""
@@ -87,7 +87,7 @@ def test_a_sample_that_owes_no_roll_at_the_very_threshold_fails_in_roll(
     assert result.finding.clause == "ROL-11"
 
 
-def test_a_sample_that_refuses_to_open_by_a_reply_shows_no_state_with_it(tmp_path: Path) -> None:
+def test_a_sample_broker_may_refuse_invalid_options_with_an_error_reply(tmp_path: Path) -> None:
     raised = "raise ValueError("
     words = '"brokers, replication_factor and segment_max_bytes must not be empty")'
     sample = changed(
@@ -152,7 +152,9 @@ TEXTS = {
 @pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize("language", REFUSING)
-def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: Path) -> None:
+def test_a_skeleton_reads_and_writes_arbitrary_text(
+    language: str, text: str, tmp_path: Path
+) -> None:
     skeleton = SKELETONS[language]
     if shutil.which(skeleton.program[0]) is None:
         pytest.skip(f"apt-get install {PACKAGES[skeleton.program[0]]}")

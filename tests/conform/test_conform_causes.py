@@ -78,7 +78,7 @@ def test_a_seal_without_a_fence_is_reported_in_words(golden):
     assert not [word for word in ("RangeId", "Record(", "Effect", "...") if word in said]
 
 
-def test_a_reply_that_was_due_is_not_printed_as_a_python_value():
+def test_an_expected_reply_is_not_printed_as_a_python_value():
     said = report_of(
         [run_scenario(wrong("D02"), shipped_scenario("roll-a-range-owes-one-roll"), "L3")]
     )
@@ -183,7 +183,7 @@ def test_the_profile_defensive_selects_the_scenarios_with_such_inputs(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("listed_for", "second"), [("D35", "D34"), ("D07", "D24")])
-def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
+def test_a_known_failure_in_an_additional_scenario_fails_the_run(listed_for, second):
     first, worse = (results_of(faulty_broker_named(each)) for each in (listed_for, second))
     keys = {each.finding.key for each in first if each.finding}
     by_place = {each.finding.general_key for each in first if each.finding}
@@ -247,7 +247,9 @@ def test_scenarios_in_a_list_are_names_beside_a_cause(more, tmp_path, golden):
 
 
 @pytest.mark.slow
-def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys, golden):
+def test_a_cluster_tolerates_a_known_failure_and_still_finds_other_failures(
+    tmp_path, capsys, golden
+):
     path = tmp_path / "known.toml"
     results = [
         compare_with_known(each, {}, TODAY) for each in results_of(faulty_broker_named("D43"))

@@ -110,7 +110,7 @@ def test_a_wrong_broker_is_named_with_every_report(
 
 
 @pytest.mark.slow
-def test_a_known_failure_is_as_expected_and_strict_both_ways(
+def test_a_known_failure_is_tolerated_but_fails_the_run_once_it_no_longer_matches(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     def judged(*program: str, **changed: str) -> int:
@@ -176,7 +176,9 @@ def test_a_list_names_no_scenario_twice_and_dates_its_entries(tmp_path: Path, go
         (("known", "/no/such"), Exit.USAGE),
     ],
 )
-def test_what_cannot_be_run_ends_with_its_code(arguments: tuple[str, ...], code: Exit) -> None:
+def test_a_run_that_cannot_start_has_the_right_exit_code(
+    arguments: tuple[str, ...], code: Exit
+) -> None:
     assert conform(*arguments) == code
 
 
@@ -246,7 +248,7 @@ def test_several_adapters_need_a_program_to_start_and_fail_as_one_would() -> Non
     assert conform("run", "--only", ONE, "--only", "core-*", "-j", "2", *THERE) == Exit.BROKEN
 
 
-def test_what_is_unsupported_speaks_against_the_calls_that_are_lacking_alone() -> None:
+def test_an_unsupported_scenario_counts_only_against_the_profiles_with_missing_calls() -> None:
     roll = next(each for each in shipped_scenarios() if each.id == ONE)
     mixed = walk("mixed", 0)
     passed = ScenarioResult(roll, "pass", "L3", 1)
@@ -426,7 +428,7 @@ def test_a_report_that_cannot_be_written_is_named_after_all_others(
         '{"type":"hello"}',
     ],
 )
-def test_what_answers_hello_wrongly_is_told_in_a_sentence(
+def test_a_wrong_answer_to_hello_fails_with_a_plain_message(
     capsys: pytest.CaptureFixture[str], printed: str, golden
 ) -> None:
     program = (sys.executable, "-c", f"print({printed!r})")

@@ -88,9 +88,7 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
 
 
 @pytest.mark.slow
-def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
-    tmp_path: Path, golden
-) -> None:
+def test_workers_print_nothing_when_a_parallel_run_is_interrupted(tmp_path: Path, golden) -> None:
     program = ("--", sys.executable, str(HOSTILE), "silence")
     running = subprocess.Popen(
         [
@@ -124,7 +122,7 @@ def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
 
 
 @pytest.mark.slow
-def test_a_run_whose_judge_is_killed_tells_what_it_found(
+def test_a_run_whose_worker_is_killed_reports_its_results_so_far(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     def kill() -> None:
@@ -230,7 +228,7 @@ def test_a_run_ends_where_its_adapter_is_started_again_and_again(golden) -> None
         ((HEADER + FOOTER).encode(), Exit.NOTHING),
     ],
 )
-def test_a_stream_that_says_nothing_is_no_success(
+def test_diff_does_not_pass_on_an_events_file_without_results(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], content: bytes, code: Exit, golden
 ) -> None:
     path = tmp_path / "events"
@@ -258,7 +256,7 @@ def test_a_stream_that_says_nothing_is_no_success(
     ],
 )
 @pytest.mark.linux("a limit on the address space")
-def test_a_file_without_an_end_is_refused(
+def test_an_endless_input_file_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], golden
 ) -> None:
     """Were it read without bound, the machine would pay for it: so the limit."""
@@ -277,7 +275,7 @@ def test_a_file_without_an_end_is_refused(
     golden(f"conform {arguments[0]}", told, "zero")
 
 
-def test_what_other_files_say_reaches_no_terminal_raw(
+def test_control_characters_in_events_files_are_escaped_on_the_terminal(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     result = {"event": "result", "id": "\x1b[2J", "outcome": "pass", "signature": "\ud800"}
@@ -306,7 +304,7 @@ def test_an_empty_list_of_known_failures_is_no_success(tmp_path: Path) -> None:
         "x" * 70 + ":1",
     ],
 )
-def test_an_address_that_is_none_is_named(
+def test_an_invalid_address_is_named_in_the_error(
     capsys: pytest.CaptureFixture[str], address: str, golden
 ) -> None:
     assert run(["conform", "run", "--connect", address]) == Exit.USAGE

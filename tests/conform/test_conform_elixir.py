@@ -152,7 +152,9 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
     ("commit", "more"),
     [pytest.param("[5]", "[]", marks=pytest.mark.long), ("[4]", "[:record]"), ("[4, 5]", "[]")],
 )
-def test_each_signature_is_found_on_its_own(commit, more, modules, tmp_path, capsys):
+def test_the_adapter_detects_each_variant_of_a_function_signature_independently(
+    commit, more, modules, tmp_path, capsys
+):
     signatures = changed("signatures.ex", "do: [4]", f"do: {commit}")
     signatures = signatures.replace("format, do: []", f"format, do: {more}")
     both = ("history-a-group-commits", "cache-a-replayed-commit-*", "core-records-go-by-key")

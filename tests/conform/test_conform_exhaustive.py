@@ -103,7 +103,7 @@ def test_the_reference_makes_every_transition_of_a_scope(scope: str, golden) -> 
 
 
 @pytest.mark.slow
-def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions(golden) -> None:
+def test_the_exhaustive_suite_includes_committing_and_reading_group_offsets(golden) -> None:
     """[RNG-24, RNG-26] The consumer of a world commits and resumes by calls of its frontend."""
     bench = bench_of(reference_adapter())
 
@@ -116,7 +116,7 @@ def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions(gol
 
 
 @pytest.mark.slow
-def test_the_reference_makes_every_call_at_an_edge() -> None:
+def test_the_reference_passes_every_boundary_value_case() -> None:
     """What the prover found: below, at and above the edge of each condition."""
     bench = bench_of(reference_adapter())
 
@@ -127,14 +127,14 @@ def test_the_reference_makes_every_call_at_an_edge() -> None:
 
 
 @pytest.mark.slow
-def test_the_edges_that_ship_are_those_of_the_prover() -> None:
+def test_the_shipped_boundary_value_cases_match_what_the_prover_generates() -> None:
     """`python -m bench.edges > checker/conform/edges.jsonl` writes them anew."""
     shipped = files("malachi_model.checker.conform").joinpath("edges.jsonl").read_text("utf-8")
 
     assert list(edges()) == shipped.splitlines()
 
 
-def test_an_edge_that_is_moved_by_one_shows() -> None:
+def test_the_boundary_value_cases_catch_an_off_by_one_error() -> None:
     operation = OPERATIONS["fences_to_send"]
 
     def late(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -162,7 +162,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     assert failing(bench, cases) == []
 
 
-def test_what_cannot_be_played_is_counted_by_its_reason(golden) -> None:
+def test_unplayable_transitions_are_counted_by_reason(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     modest = replace(welcome.capabilities, load=False)
     plain = replace(welcome, ops=welcome.ops - {"request_rolls"})
@@ -194,7 +194,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
 
 
 @pytest.mark.slow
-def test_the_sample_takes_states_and_forks_them() -> None:
+def test_the_sample_broker_passes_the_exhaustive_suite_by_loading_and_forking_states() -> None:
     bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
 
     cases = exhaustive_suite("race", bench.welcome(), PROFILES)
@@ -229,7 +229,7 @@ class Sharing(ReferenceAdapter):
         return answered
 
 
-def test_who_takes_a_state_badly_is_named_before_any_call() -> None:
+def test_an_adapter_that_loads_a_state_wrongly_fails_before_any_call() -> None:
     bench = bench_of(Forgetful(reference_adapter().operations, {}))
 
     found = failing(bench, exhaustive_suite("race", bench.welcome(), PROFILES))
@@ -237,7 +237,7 @@ def test_who_takes_a_state_badly_is_named_before_any_call() -> None:
     assert found == ["fail/state load state.heads"]
 
 
-def test_a_fork_that_changes_what_it_was_forked_from_is_seen() -> None:
+def test_a_fork_that_shares_state_with_its_original_fails() -> None:
     front = Frontend(Options((Broker("b1"),)), vnodes.single())
     steps = (Load("base", front), Fork("f1", "base"), created(), StateCheck("base"))
 
@@ -272,7 +272,7 @@ class Logged(ReferenceAdapter):
     ("scope", "loads", "total"),
     [("race", True, 641), ("overlap", True, 25), ("split-again", False, 142)],
 )
-def test_who_takes_views_as_logs_is_told_the_commands_that_lead_to_them(
+def test_an_adapter_that_loads_views_as_command_logs_passes_the_exhaustive_suite(
     scope: str, loads: bool, total: int
 ) -> None:
     bench = bench_of(Logged(reference_adapter().operations, {}, loads=loads))
@@ -282,7 +282,7 @@ def test_who_takes_views_as_logs_is_told_the_commands_that_lead_to_them(
     assert (cases.covered, failing(bench, cases)) == (total, [])
 
 
-def test_a_view_with_a_hole_is_led_to_by_a_segment_that_is_removed() -> None:
+def test_a_view_with_an_offset_gap_can_be_rebuilt_from_a_command_log() -> None:
     """[RNG-16] A segment begins at the largest edge among those that its range lists."""
     told = view_of(
         registered(0, 0),
@@ -299,7 +299,7 @@ def test_a_view_with_a_hole_is_led_to_by_a_segment_that_is_removed() -> None:
     assert as_view(log) == told
 
 
-def test_a_view_that_no_command_leads_to_has_no_log() -> None:
+def test_an_unreachable_view_has_no_command_log() -> None:
     """Two active segments of one range: no control plane has that."""
     told = view_of(registered(0, 0), sealed(0, 3))
     (metadata,) = told.vnodes.values()

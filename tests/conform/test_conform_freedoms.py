@@ -97,7 +97,7 @@ def test_a_page_may_end_at_the_frontends_own_counter() -> None:
     assert judged(run, read=lambda front, _args, _effects: (front, Records(()))) is not None
 
 
-def test_a_heal_may_take_segments_in_any_order_and_the_commands_of_one_in_theirs() -> None:
+def test_a_heal_may_reorder_segments_but_not_the_commands_of_one_segment() -> None:
     def backwards(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         commands = [each for group in reversed(group_by_segment(front, args)) for each in group]
         return OPERATIONS["apply_heal_reply"].run(front, {"commands": commands}, effects)
@@ -124,7 +124,7 @@ ANSWER = step("adopt_offsets", 'range = ["t", 0], segment = [["t", 0], 0], last 
 SEED = step("seed_unrecovered_range", 'range = ["t", 0], min_seq = 1')
 
 
-def test_an_end_that_only_a_plan_speaks_of_is_known_or_not() -> None:
+def test_an_unanswered_produce_may_leave_the_end_of_the_range_known_or_unknown() -> None:
     planned, answered = (of_text("own", CASE + each + SEED) for each in (PLAN, PLAN + ANSWER))
 
     assert judged(planned) is None
@@ -152,7 +152,7 @@ class Elsewhere(Forwarder):
         return self.effects.read(Broker("stranger"), segment_id, offset, max_records)
 
 
-def test_who_keeps_no_replica_is_not_asked() -> None:
+def test_reading_from_a_broker_without_a_replica_fails() -> None:
     def read(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         return OPERATIONS["read"].run(front, args, Elsewhere(effects))
 
@@ -163,7 +163,7 @@ def test_who_keeps_no_replica_is_not_asked() -> None:
 
 
 @pytest.mark.parametrize("level", ["L1", "L2", "L3"])
-def test_a_broker_that_takes_what_is_of_no_documented_type_is_judged_no_further(level: str) -> None:
+def test_a_broker_that_accepts_invalid_options_is_not_checked_further(level: str) -> None:
     def open_(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         given = {**args, "brokers": args["brokers"] or (Broker("b1"),)}
         given = {**given, "replication_factor": max(1, args["replication_factor"])}

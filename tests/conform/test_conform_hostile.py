@@ -168,7 +168,7 @@ def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, golden) ->
     golden("conform run", raised.value)
 
 
-def test_a_child_that_stays_is_ended_with_all_of_its_group() -> None:
+def test_closing_an_adapter_also_ends_its_child_processes() -> None:
     mark = f"grandchild-of-{os.getpid()}"
     channel = start_over_pipes([sys.executable, str(HOSTILE), "grandchild", mark], LIMITS)
     AdapterSession(channel, greet(channel, LIMITS), new_backend("memory")).run((opened(),))

@@ -222,7 +222,7 @@ def peak() -> int:
 @pytest.mark.slow_except(every=12)
 @pytest.mark.parametrize("name", SAID)
 @pytest.mark.linux("the peak memory in /proc")
-def test_a_hostile_reply_is_told_in_a_line_in_little_time_and_memory(
+def test_a_hostile_reply_is_reported_in_bounded_time_and_memory(
     server: Server, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
     server.say, said = SAID[name]
@@ -271,7 +271,7 @@ def test_a_hostile_welcome_is_told_in_a_line(
     assert len(told.err) < 400
 
 
-def test_a_ready_with_true_for_an_id_is_no_answer(
+def test_a_ready_message_with_a_boolean_id_is_rejected(
     server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """Python holds true for equal to 1, the id of the first message."""
@@ -283,7 +283,7 @@ def test_a_ready_with_true_for_an_id_is_no_answer(
     golden("conform run", capsys.readouterr().out)
 
 
-def test_what_an_adapter_calls_itself_is_told_without_control_characters_and_not_at_length(
+def test_the_name_of_an_adapter_is_escaped_and_truncated(
     server: Server, capsys: pytest.CaptureFixture[str]
 ) -> None:
     server.welcome = json.dumps({**WELCOME, "implementation": "\x1b[2J" + "n" * 100_000}).encode()
@@ -297,7 +297,7 @@ def test_what_an_adapter_calls_itself_is_told_without_control_characters_and_not
 
 
 @pytest.mark.parametrize("name", ["half-a-surrogate-as-key", "control-characters"])
-def test_every_report_can_be_written_of_what_has_no_utf_8_form(
+def test_every_report_format_handles_text_that_is_not_valid_utf_8(
     server: Server, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
     kinds = ("events", "junit", "markdown", "sarif", "transcript", "html")
@@ -312,7 +312,7 @@ def test_every_report_can_be_written_of_what_has_no_utf_8_form(
         assert ONLY in (tmp_path / kind).read_text("utf-8")
 
 
-def test_who_was_not_greeted_is_not_played_with(
+def test_a_restarted_adapter_that_fails_the_handshake_gets_no_scenario(
     server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """An adapter that speaks another protocol once it was started anew has no say."""

@@ -67,7 +67,7 @@ def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden)
 
 
 @pytest.mark.slow
-def test_a_random_run_goes_on_behind_its_first_cause() -> None:
+def test_a_random_run_continues_after_its_first_failure() -> None:
     broker = faulty_broker_named("D09")
     assert broker is not None
     bench = Bench(lambda: InProcess(broker.adapter()), Limits())

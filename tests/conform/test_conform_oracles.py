@@ -84,7 +84,7 @@ def runs(
 STEPS = (opened(), created(), SPLIT, produced(b"a", b"b", b"c"), produced(b"d", b"a"))
 
 
-def test_each_run_asks_anew_and_is_the_same_to_the_byte() -> None:
+def test_each_run_queries_the_hash_oracles_again_and_gives_the_same_transcript() -> None:
     first, second, third = runs(Hashing(repeat(7)), STEPS, 3)
 
     assert first[0] is None
@@ -94,7 +94,7 @@ def test_each_run_asks_anew_and_is_the_same_to_the_byte() -> None:
     assert asked.count("rank") == 2
 
 
-def test_a_hash_that_changes_between_runs_is_believed_in_each() -> None:
+def test_an_adapter_may_change_its_hash_between_runs() -> None:
     found = runs(Hashing(count()), STEPS, 6)
 
     assert [finding for finding, _ in found] == [None] * 6
@@ -139,7 +139,7 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
     assert sum(message.get("op") == "rank" for _, message in lines) == 2
 
 
-def test_who_hashes_as_the_source_does_is_asked_nothing() -> None:
+def test_an_adapter_with_malachis_hash_gets_no_oracle_queries() -> None:
     knowledge = OracleAnswers(Capabilities())
 
     one, blank, foresee = knowledge.begin_run((Broker("b1"),))

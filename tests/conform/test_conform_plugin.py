@@ -49,7 +49,7 @@ def asked(pytester: pytest.Pytester, *arguments: str) -> pytest.RunResult:
 
 
 @pytest.mark.slow
-def test_whoever_names_no_adapter_gets_no_items_and_loads_nothing(
+def test_without_an_adapter_the_plugin_collects_and_imports_nothing(
     pytester: pytest.Pytester,
 ) -> None:
     configured(pytester, ["/no/such/program"], ONE)
@@ -91,7 +91,7 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
 
 
 @pytest.mark.slow
-def test_a_failure_is_told_as_the_terminal_report_tells_it(
+def test_the_plugin_prints_a_failure_like_the_terminal_report(
     pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     configured(pytester, WRONG, ONE)
@@ -178,7 +178,7 @@ def test_an_adapter_of_the_ini_file_needs_no_configuration(pytester: pytest.Pyte
 
 
 @pytest.mark.slow
-def test_an_adapter_that_is_named_stands_before_the_one_of_the_file(
+def test_an_adapter_on_the_command_line_overrides_the_configured_one(
     pytester: pytest.Pytester,
 ) -> None:
     configured(pytester, WRONG, ONE)
@@ -197,7 +197,7 @@ until = {until}
 
 
 @pytest.mark.slow
-def test_a_known_failure_is_expected_to_fail_and_strict_both_ways(
+def test_a_known_failure_is_an_xfail_only_while_its_entry_matches(
     pytester: pytest.Pytester, golden
 ) -> None:
     signature = "fail/state record_seal state.offsets"
@@ -232,7 +232,7 @@ def test_a_known_failure_is_expected_to_fail_and_strict_both_ways(
         ((CONFIG,), 'known = "none.toml"'),
     ],
 )
-def test_what_cannot_be_judged_is_a_usage_error_before_anything_runs(
+def test_invalid_plugin_settings_are_a_usage_error_before_anything_runs(
     pytester: pytest.Pytester, arguments: tuple[str, ...], more: str, golden
 ) -> None:
     configured(pytester, ["/no/such/program"], ONE, more=more)

@@ -55,7 +55,7 @@ def played() -> dict[str, PlayResult]:
 
 
 @pytest.mark.slow
-def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
+def test_the_production_like_broker_fails_exactly_the_expected_scenarios(played) -> None:
     failed = {
         name: each.finding.clause for name, each in played.items() if each.finding is not None
     }
@@ -64,7 +64,7 @@ def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
 
 
 @pytest.mark.slow
-def test_each_of_its_faults_is_told_once(played, golden) -> None:
+def test_each_defect_of_the_production_like_broker_is_reported_once(played, golden) -> None:
     results = [
         ScenarioResult(
             scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
@@ -87,7 +87,7 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     assert not [each for each in findings if each.cause.path == "effect.max"]
 
 
-def test_a_hole_that_it_closed_is_told_as_closed_and_the_others_as_open(played) -> None:
+def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
     holes = {name: is_closed for each in played.values() for name, is_closed in each.holes.items()}
 
     assert {name for name, is_closed in holes.items() if is_closed} == {"F23"}
@@ -124,7 +124,7 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
     assert (after.finding, after.holes[name]) == (None, True)
 
 
-def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
+def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
     closable = {
         name for several in remedied_calls().values() for each in several for name in each.findings
     }

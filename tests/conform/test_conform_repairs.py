@@ -78,7 +78,7 @@ def test_no_hole_is_open_with_all_repairs_and_none_of_a_store_is_closed():
 
 
 @pytest.mark.slow
-def test_a_broker_with_all_repairs_passes_unasked():
+def test_a_broker_with_all_repairs_passes_without_declaring_them():
     bench = with_repairs(*EVERY)
     scenarios = [*shipped_scenarios()[::4], walk("mixed", 1), walk("recover", 0)]
 

@@ -46,7 +46,7 @@ def test_two_reports_to_one_file_are_refused_before_the_run(
     assert (tmp_path / "known").read_text() == "kept"
 
 
-def test_two_reports_to_what_keeps_nothing_are_two(capsys: pytest.CaptureFixture[str]) -> None:
+def test_two_reports_may_both_go_to_dev_null(capsys: pytest.CaptureFixture[str]) -> None:
     reports = ("--events", "/dev/null", "--junit", "/dev/null")
 
     assert run(["conform", "run", "--only", ONLY, *reports, "--reference"]) == Exit.OK

@@ -80,7 +80,9 @@ def types(lines: list[Line]) -> list[object]:
 
 
 @pytest.mark.parametrize("is_wired", [False, True])
-def test_who_sends_its_state_with_a_reply_is_not_asked_for_it(is_wired: bool) -> None:
+def test_an_adapter_that_sends_its_state_with_replies_gets_no_snapshot_request(
+    is_wired: bool,
+) -> None:
     found, lines = passed(lambda _, answer: answer, *STEPS, is_wired=is_wired)
 
     assert found is None
@@ -90,7 +92,7 @@ def test_who_sends_its_state_with_a_reply_is_not_asked_for_it(is_wired: bool) ->
     assert len(shown) == len(STEPS)
 
 
-def test_who_does_not_is_asked_after_each_call() -> None:
+def test_an_adapter_that_omits_its_state_gets_a_snapshot_request_after_each_call() -> None:
     found, lines = passed(asked_only, *STEPS)
 
     assert found is None
@@ -98,7 +100,7 @@ def test_who_does_not_is_asked_after_each_call() -> None:
     assert not any("show" in message or "state" in message for _, message in lines)
 
 
-def test_nobody_is_asked_to_show_a_state_below_l3() -> None:
+def test_no_state_is_requested_below_l3() -> None:
     found, lines = passed(lambda _, answer: answer, *STEPS, level="L2")
 
     assert found is None
@@ -117,7 +119,7 @@ def test_nobody_is_asked_to_show_a_state_below_l3() -> None:
         (replied(id=7), "error/protocol"),
     ],
 )
-def test_a_reply_without_its_state_is_no_message(
+def test_a_reply_without_the_requested_state_is_rejected(
     change: Change, outcome: str, is_wired: bool, golden
 ) -> None:
     found, _ = passed(change, *STEPS, is_wired=is_wired)
@@ -147,7 +149,7 @@ def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before(golden
     golden("conform run", found.text)
 
 
-def test_a_refusal_is_read_the_same_after_another_one_was_written() -> None:
+def test_encoding_one_refusal_does_not_affect_how_a_later_one_is_checked() -> None:
     passed(replied(), REFUSED)
     OPERATIONS["open"].reply.encode(InvalidArgument("replica_set", "has changed"))
 
@@ -167,7 +169,7 @@ def test_a_wrong_reply_is_named_before_the_state_that_comes_with_it() -> None:
     assert (found.outcome, found.step) == ("fail/reply", len(STEPS) - 1)
 
 
-def test_a_state_that_was_right_a_call_ago_is_named_by_its_part() -> None:
+def test_a_state_that_lags_by_one_call_fails_with_the_stale_field_named() -> None:
     """[PRD-19] The state of before is sent, as by one who writes it before the call."""
 
     class Late(ReferenceAdapter):
@@ -188,7 +190,7 @@ def test_a_state_that_was_right_a_call_ago_is_named_by_its_part() -> None:
     assert found.places[0].path.startswith("state.view")
 
 
-def test_who_shows_one_state_with_replies_and_another_when_asked_is_found_out() -> None:
+def test_a_snapshot_that_contradicts_the_state_in_the_replies_fails() -> None:
     def two_faced(message: Message, answer: Message) -> Message:
         if message["type"] != "snapshot":
             return answer

@@ -72,7 +72,7 @@ def summary(*, is_whole: bool = True) -> Summary:
     return Summary(HOSTILE, "L3", Rerun(), weighed, is_whole, unplayed=0 if is_whole else 5)
 
 
-def test_a_junit_file_counts_what_it_holds_and_every_case_has_what_readers_ask_for(
+def test_a_junit_file_has_correct_counts_and_the_required_attributes(
     tmp_path: Path,
 ) -> None:
     junit.write_junit(summary(), tmp_path / "junit")
@@ -203,7 +203,7 @@ class Page(HTMLParser):
         assert self.open.pop() == tag
 
 
-def test_a_page_of_html_stands_alone_and_shows_what_was_said_as_text() -> None:
+def test_the_html_report_is_self_contained_and_escapes_adapter_output() -> None:
     written = Page()
 
     written.feed(page.html_report(summary()))
@@ -214,7 +214,7 @@ def test_a_page_of_html_stands_alone_and_shows_what_was_said_as_text() -> None:
     assert "script" not in written.seen
 
 
-def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden) -> None:
+def test_the_terminal_report_details_failures_and_only_counts_unsupported_scenarios(golden) -> None:
     short = list(terminal.report_lines(summary()))
     whole = list(terminal.report_lines(summary(), is_verbose=True))
 
@@ -237,7 +237,7 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden
 
 
 @pytest.mark.parametrize(("found", "is_told"), [("ROL-25", True), ("ROL-26", False), ("", False)])
-def test_what_a_scenario_is_of_is_told_where_the_place_tells_another_clause(
+def test_a_failure_also_cites_the_rule_of_its_scenario_if_it_breaks_another_rule(
     found: str, is_told: bool, golden
 ) -> None:
     at = next(
@@ -254,7 +254,7 @@ def test_what_a_scenario_is_of_is_told_where_the_place_tells_another_clause(
     golden("conform run", of_the_scenario)
 
 
-def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
+def test_many_missing_calls_are_summarised_by_profile() -> None:
     calls = tuple(name for name, one in OPERATIONS.items() if one.profile in {"heal", "cache"})
     lacking = replace(result(0, "unsupported"), missing=calls, lacks=("cache", "heal"))
 
@@ -263,7 +263,7 @@ def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
     assert missing_calls_phrase([replace(lacking, missing=calls[:2])]) == f"the calls {two}"
 
 
-def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
+def test_adapter_output_cannot_break_the_markdown_table() -> None:
     lines = markdown.markdown_report(summary()).splitlines()
 
     rows = [line for line in lines if line.startswith("| ")]
@@ -294,7 +294,7 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
     golden("conform run", text.splitlines()[-1], f"{3_001 - len(rows):,}")
 
 
-def test_an_annotation_is_one_command_whatever_was_said() -> None:
+def test_adapter_output_cannot_inject_github_annotations() -> None:
     lines = list(markdown.github_annotations(summary()))
 
     assert [line.split()[0] for line in lines] == [
@@ -330,7 +330,7 @@ def test_a_stream_of_events_reads_back(tmp_path: Path) -> None:
         (None, "{"),
     ],
 )
-def test_a_stream_of_events_that_is_none_is_refused_in_one_line(
+def test_a_malformed_events_file_is_refused_in_one_line(
     tmp_path: Path, dropped: int | None, added: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     path = streamed(tmp_path / "events", summary())
@@ -348,7 +348,7 @@ def test_a_stream_of_events_that_is_none_is_refused_in_one_line(
     assert error.count("\n") == 1
 
 
-def test_two_runs_differ_in_what_is_new_gone_or_otherwise(
+def test_diff_lists_added_removed_and_changed_results(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def saved(name: str, *results: ScenarioResult) -> str:

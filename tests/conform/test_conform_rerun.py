@@ -135,7 +135,7 @@ def test_a_command_that_shows_a_failure_again_can_be_pasted(
 
 
 @pytest.mark.parametrize("word", ["a b", "it's", "$HOME `id` \\", "a\nb\t'\\x", "é\u2028", "*", ""])
-def test_a_shell_reads_every_word_as_it_was(word: str) -> None:
+def test_a_quoted_argument_survives_the_shell_unchanged(word: str) -> None:
     line = shell_command(["printf", "%s|", word, "end"])
 
     assert line.isprintable()

@@ -45,7 +45,7 @@ STEPS: tuple[Step, ...] = (
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_the_reference_fits_itself_in_every_mode(mode: Mode) -> None:
+def test_the_reference_conforms_to_itself_in_every_mode(mode: Mode) -> None:
     assert judged(*STEPS, mode=mode) is None
 
 
@@ -157,7 +157,7 @@ def test_a_lost_answer_keeps_the_view_and_may_have_been_applied() -> None:
     assert judged(opened(), lost, created(), produced(b"a")) is None
 
 
-def test_another_writer_moves_the_offsets_that_a_produce_is_answered() -> None:
+def test_the_reference_conforms_when_another_writer_appends_to_its_segment() -> None:
     others = outer_event(
         "store_append", segment=FIRST, base_offset=Offset(0), records=(Record(b"z", b"z"),)
     )
@@ -179,7 +179,7 @@ def test_an_older_read_of_the_control_plane_can_be_installed() -> None:
     assert judged(*steps) is None
 
 
-def test_somebody_else_may_command_the_control_plane() -> None:
+def test_the_reference_conforms_when_another_client_splits_its_range() -> None:
     steps = (
         opened(),
         created(),
@@ -218,7 +218,7 @@ def test_another_offset_in_an_answer_is_adopted() -> None:
     assert judged(opened(), created(), moved, produced(b"a")) is None
 
 
-def test_a_finding_tells_all_of_it_in_lines(golden) -> None:
+def test_the_report_of_a_mismatch_has_all_its_details(golden) -> None:
     def early(front: Frontend, _args: Arguments, _effects: Effects) -> Answered:
         return front, Ok()
 
@@ -234,7 +234,7 @@ def test_a_finding_tells_all_of_it_in_lines(golden) -> None:
     assert found.signature == "fail/state adopt_offsets state.offsets"
 
 
-def test_an_effect_that_nobody_asked_for_is_shown_beside_the_reply_that_was_due() -> None:
+def test_an_unexpected_effect_is_shown_with_the_expected_reply() -> None:
     def twice(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         OPERATIONS["produce"].run(front, args, effects)
         return OPERATIONS["produce"].run(front, args, effects)

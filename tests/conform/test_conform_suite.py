@@ -86,7 +86,7 @@ def test_a_scenario_of_a_profile_makes_only_its_calls_and_those_of_core_and_plan
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_reference_fits_its_walks(kind: WalkKind) -> None:
+def test_the_reference_passes_the_random_walks(kind: WalkKind) -> None:
     for seed in range(3):
         scenario = walk(kind, seed)
 
@@ -97,7 +97,7 @@ def test_the_reference_fits_its_walks(kind: WalkKind) -> None:
 
 
 @pytest.mark.slow
-def test_the_reference_fits_what_a_broker_was_recorded_doing() -> None:
+def test_the_reference_passes_scenarios_made_from_recordings() -> None:
     """Its calls are made again; what it answered then is the replay's business."""
     bench = reference()
 
@@ -134,7 +134,9 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
 @pytest.mark.slow_except(every=10)
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
-def test_every_wrong_broker_is_named_over_the_wire_as_it_is_without(broker: FaultyBroker) -> None:
+def test_every_faulty_broker_fails_the_same_way_over_the_wire_as_in_process(
+    broker: FaultyBroker,
+) -> None:
     pinned = CAUGHT[broker.name]
     scenario = next(each for each in shipped_scenarios() if each.id == pinned["scenario"])
     bench = Bench(lambda: Wired(broker.adapter()), Limits())
@@ -180,7 +182,9 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
 @pytest.mark.slow_except(every=10)
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("broker", FAULTY_BROKERS, ids=lambda each: each.name)
-def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> None:
+def test_every_faulty_broker_is_still_caught_at_its_recorded_conformance_level(
+    broker: FaultyBroker,
+) -> None:
     """Freedom loosens nothing that is promised. What was seen in production shows to clients."""
     levels = [each for each in ("L3", "L2", "L1") if each <= LEVELS_BEFORE.get(broker.name, "L1")]
     telling = [each for each in shipped_scenarios() if each.ops & broker.calls.keys()]
@@ -202,7 +206,7 @@ def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
 @pytest.mark.slow
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["D06", "D13", "D43"])
-def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
+def test_a_shrunk_scenario_has_no_removable_step(name: str) -> None:
     broker = next(each for each in FAULTY_BROKERS if each.name == name)
     bench = bench_of(broker)
     scenario = next(
@@ -317,7 +321,7 @@ def test_files_and_folders_are_read_as_scenarios(tmp_path: Path) -> None:
     assert [each.id for each in found] == ["one", min(TRACES.rglob("*.jsonl")).stem]
 
 
-def test_a_case_of_a_world_is_no_scenario(golden) -> None:
+def test_a_case_file_for_a_model_scope_is_refused_as_a_scenario(golden) -> None:
     text = (
         'format = "malachi-case/1"\nname = "w"\nsteps = [{step = "f1 opens s0"}]\n'
         '[world]\nscope = "roll"\n'

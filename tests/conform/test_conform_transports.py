@@ -41,16 +41,16 @@ def agrees(channel: Channel) -> bool:
 
 
 @pytest.mark.slow
-def test_the_reference_fits_over_standard_input_and_output() -> None:
+def test_the_reference_conforms_over_standard_input_and_output() -> None:
     assert agrees(start_over_pipes(SERVE, LIMITS))
 
 
 @pytest.mark.slow
-def test_the_reference_fits_over_a_socket_that_the_harness_listens_on() -> None:
+def test_the_reference_conforms_over_a_socket_that_the_harness_listens_on() -> None:
     assert agrees(start_over_tcp([*SERVE, "--tcp"], LIMITS))
 
 
-def test_the_reference_fits_over_a_socket_that_it_listens_on_itself() -> None:
+def test_the_reference_conforms_over_a_socket_that_it_listens_on_itself() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def accept() -> None:
@@ -94,7 +94,7 @@ def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, golden)
         ("wrong_token", 1),
     ],
 )
-def test_an_adapter_that_does_not_start_ends_with_2_and_one_that_says_a_wrong_word_with_1(
+def test_an_adapter_that_does_not_start_exits_2_and_a_bad_handshake_exits_1(
     capsys: pytest.CaptureFixture[str], behaviour: str, code: int, golden
 ) -> None:
     start_ms = "500" if behaviour == "never_connects" else "120000"
@@ -151,7 +151,7 @@ def greeted(behaviour: str, limits: Limits) -> None:
         channel.close()
 
 
-def test_nobody_at_an_address_is_no_adapter(golden) -> None:
+def test_connecting_to_a_closed_port_is_a_start_error(golden) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
 
@@ -161,7 +161,7 @@ def test_nobody_at_an_address_is_no_adapter(golden) -> None:
     golden("conform run", raised.value, f"127.0.0.1:{port}")
 
 
-def test_an_adapter_in_this_process_that_raises_has_ended(golden) -> None:
+def test_an_exception_in_an_in_process_adapter_counts_as_its_exit(golden) -> None:
     class Broken:
         def handle(self, *_: object) -> None:
             raise KeyError("oops")

@@ -126,7 +126,7 @@ def test_the_output_of_a_program_stays_text_on_github(command, program, shell, c
     assert commands_in(said) == []
 
 
-def test_no_text_keeps_a_command_and_json_keeps_its_meaning(monkeypatch):
+def test_escaping_removes_github_workflow_commands_and_preserves_json_values(monkeypatch):
     assert without_commands("::error::") == "::error::"
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     random = Random(1)

@@ -81,7 +81,7 @@ WELCOME: Message = {
         (codec_of(Refusal), Sealed(Offset(4)), {"tag": "sealed", "value": 4}),
     ],
 )
-def test_a_value_stands_on_the_wire_as_the_page_says(
+def test_values_are_encoded_on_the_wire_as_documented(
     codec: Codec[object], value: object, term: Term
 ) -> None:
     assert codec.encode(value) == term
@@ -184,7 +184,7 @@ def sealed_for(front: Frontend, segment_id: SegmentId, reason: str = "size") -> 
     return front
 
 
-def test_an_argument_that_came_later_is_left_out_where_it_says_nothing() -> None:
+def test_a_newer_argument_is_omitted_on_the_wire_when_it_has_its_default() -> None:
     """Adapters that were written before do not know it."""
     operation = operation_of(calls.Call(sealed_for, "roll", later={"reason": "size"}))
     whole = {"segment": SegmentId(ROOT, Sequence(0)), "reason": "size"}
@@ -222,7 +222,7 @@ def test_every_message_of_a_run_keeps_the_published_schema() -> None:
         validator.validate(message)
 
 
-def test_a_transcript_is_the_lines_with_who_said_them() -> None:
+def test_a_transcript_marks_each_message_with_its_direction() -> None:
     lines = [(">", {"type": "reset", "id": 1}), ("<", {"type": "ready", "id": 1})]
 
     assert format_transcript(lines) == b'> {"type":"reset","id":1}\n< {"type":"ready","id":1}\n'
@@ -244,7 +244,7 @@ def test_a_state_is_read_part_by_part() -> None:
         StateReader().decode({"offsets": {"#map": []}})
 
 
-def test_a_view_that_is_told_as_a_log_is_the_view() -> None:
+def test_a_view_sent_as_a_command_log_round_trips_and_rebuilds_the_view() -> None:
     told = LoggedView(
         ((0, vnodes.DEFAULT_VNODE),),
         ((CreateTopic(TopicName("t"), 2), None), (BeginMigration(TopicName("t")), None)),

@@ -96,7 +96,7 @@ def test_two_coordinators_that_disagree_move_nothing():
     assert moves_in_a_quarrel(roles_with({"brokers.count_absences": count_for_each_alone})) > 8
 
 
-def test_a_dead_coordinator_spares_no_dead_broker():
+def test_a_dead_broker_is_replaced_although_one_of_two_coordinators_is_down():
     cluster = with_sealed_segments(4, brokers=4, coordinators=2)
     cluster.settle()
     cluster.stop("c2")

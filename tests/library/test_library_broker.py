@@ -34,7 +34,7 @@ def values(records):
     return [record.value for record in records]
 
 
-def test_it_has_each_function_of_the_source_with_its_arguments():
+def test_broker_has_each_function_of_malachi_with_the_same_arity():
     listed = [line.split("/") for line in LISTED.read_text("utf-8").splitlines()[1:]]
     methods = {name for name in dir(Broker) if name[0] != "_" and callable(getattr(Broker, name))}
 
@@ -45,7 +45,7 @@ def test_it_has_each_function_of_the_source_with_its_arguments():
             signature(getattr(Broker, name.removesuffix("?"))).bind(*range(int(arity)))
 
 
-def test_it_opens_with_the_defaults_of_the_source():
+def test_broker_opens_with_malachis_defaults():
     options = Broker.open().state.options
 
     assert len(options.brokers) == options.replication_factor == 1

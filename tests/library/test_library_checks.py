@@ -100,7 +100,7 @@ def test_a_bad_file_gets_one_line(words, file, capsys):
         ("graph mine.toml", "Only `check` reads"),
     ],
 )
-def test_what_a_file_cannot_do_is_refused(arguments, words, capsys):
+def test_unsupported_uses_of_a_scope_file_are_refused(arguments, words, capsys):
     assert run(arguments.split()) == Exit.USAGE
 
     assert words in capsys.readouterr().err

@@ -87,7 +87,7 @@ def test_an_invariant_that_raises_another_error_is_told_the_first(search):
         search(invariants=[translates])
 
 
-def test_an_earlier_call_is_a_call(search):
+def test_an_invariant_can_pattern_match_earlier_calls_as_call_objects(search):
     def at_most_one_acknowledgement(truth, call):
         count = 0
         for other in truth.calls.values():

@@ -104,7 +104,7 @@ def dropping(kind):
 
 
 @pytest.mark.parametrize("step", [drops_all_but_some, dropping(m.Probe)])
-def test_a_store_that_means_to_drop_a_probe_gets_no_help(step):
+def test_the_reference_does_not_answer_a_probe_that_a_custom_store_drops_on_purpose(step):
     with pytest.raises(RequestError, match="unavailable"):
         cluster_with(store=step)
 

@@ -299,7 +299,7 @@ def test_a_goal_can_expect_that_a_request_stays_unanswered():
         '[mine.world]\nbatches = [[1], []]\nfaults = 1\nkinds = ["loss"]',
     ],
 )
-def test_what_happens_in_some_runs_is_enough(text):
+def test_a_scope_passes_if_its_events_happen_in_only_some_runs(text):
     assert check(written(text))
 
 
@@ -312,7 +312,7 @@ def test_what_happens_in_some_runs_is_enough(text):
         ("most_faults = 2", ""),
     ],
 )
-def test_a_limit_may_be_met_at_once_or_never(setting, same):
+def test_a_limit_that_is_reached_at_once_or_never_is_accepted(setting, same):
     text = f'{NETWORK}{PRODUCE}ticks = ["f1 ticks"]\n'
 
     result = check(written(text + setting))
@@ -388,7 +388,7 @@ def test_settings_that_do_not_fit_together_are_refused(words):
         check(written(f"[mine.world]\n{CONFLICTS[words]}"))
 
 
-def test_a_consumer_gets_troubles_beside_the_settings_that_it_inherits():
+def test_a_scope_can_add_consumer_failures_to_inherited_settings():
     text = "[calm.world]\nfuture.keys = [0]\n"
     file = written(text + '[mine.world]\nlike = "calm"\ntroubles.failures = 1')
 

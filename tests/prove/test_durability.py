@@ -334,7 +334,7 @@ def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
     assert "KNOWN BUG" not in out
 
 
-def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(golden):
+def test_unsupported_symbolic_operations_are_undecided_and_exceptions_are_refuted(golden):
     hashing = replace(REPAIRED, come_back=lambda log: {log.start: log}[log.start])
     raising = replace(REPAIRED, come_back=lambda log: log if log.start < 10**9 else {}[0])
 
@@ -353,7 +353,7 @@ def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(go
         "--replicas 2",
     ],
 )
-def test_what_cannot_be_asked_for_is_refused(arguments, capsys, golden):
+def test_invalid_arguments_of_the_durability_proof_are_a_usage_error(arguments, capsys, golden):
     assert run(["prove", *arguments.split()]) == Exit.USAGE
     golden("prove", capsys.readouterr().err)
 
@@ -409,7 +409,7 @@ def test_another_solver_gives_the_same_answers(step):
 
 @pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("seed", range(5))
-def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
+def test_a_run_length_encoded_log_behaves_like_a_plain_log(seed):
     source = random.Random(seed)
 
     def spelled(log):

@@ -66,7 +66,9 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
 
 
 @pytest.mark.slow
-def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_every_invariant_is_proved_and_a_second_proof_comes_from_the_cache(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     """[ROL-4, PRD-27, ROL-35] For a range of one segment, so that the test is short."""
     code, report = report_of(["--segments", "1"], capsys)
     # Not in this process: pytest has rewritten its code, so that it has another key.
@@ -92,7 +94,9 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
     assert all(f"CUT: {what}" in table for what in CUT)
 
 
-def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_invariant_is_listed_with_where_it_is_proved_or_searched(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     run(["prove", "--list"])
     lines = capsys.readouterr().out.splitlines()
     run(["prove", "--list", "--format", "json"])
@@ -124,7 +128,7 @@ def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[st
         ["--defect", "D61"],
     ],
 )
-def test_what_cannot_be_asked_for_is_told(
+def test_invalid_arguments_of_prove_are_a_usage_error(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["prove", *arguments])
@@ -140,7 +144,7 @@ IDLE = {
 """The rules that cannot break any invariant about integers, each with the reason."""
 
 
-def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:
+def test_every_rule_of_the_model_is_proved_or_listed_as_needing_no_proof() -> None:
     rules = {step.rule_name for step in model_for(REFERENCE, 1).steps}
 
     assert rules == set(STATES_BEFORE) | set(IDLE)
@@ -149,7 +153,7 @@ def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:
 @pytest.mark.slow_except(every=14)
 @pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("defect", REFUTED)
-def test_a_defect_is_refuted_by_a_step_that_can_be_taken_again(defect: str) -> None:
+def test_the_step_that_refutes_a_defect_replays_on_concrete_integers(defect: str) -> None:
     """On plain integers, by the same functions."""
     step, law, segments = REFUTED[defect]
     stage = obligations(rules_of(defect), segments)[step]
@@ -161,7 +165,7 @@ def test_a_defect_is_refuted_by_a_step_that_can_be_taken_again(defect: str) -> N
     assert taken.label
 
 
-def test_every_defect_of_what_is_proved_is_refuted() -> None:
+def test_every_defect_that_the_proof_covers_has_a_known_refutation() -> None:
     assert {defect.name for defect in DEFECTS if is_covered(defect.name)} == set(KNOWN)
 
 
@@ -287,7 +291,7 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
 
 
 @pytest.mark.slow
-def test_what_is_not_decided_is_not_kept() -> None:
+def test_an_undecided_obligation_is_not_cached() -> None:
     proofs = Proofs(ProofSetup(1, timeout=1e-9), REFERENCE)
 
     result, _ = proofs.prove_and_cache("f1 sweeps")
@@ -296,7 +300,7 @@ def test_what_is_not_decided_is_not_kept() -> None:
     assert proofs.cached_result("f1 sweeps") is None
 
 
-def test_a_law_sees_the_same_field_by_field_as_at_once() -> None:
+def test_the_lazy_view_of_a_frontend_equals_the_eager_one() -> None:
     front = cast("Frontend", model_for(REFERENCE, 1).initial["f1"])
 
     whole, glimpse = seen_by(front, RANGE), cast("Seen", LazySeen(front))

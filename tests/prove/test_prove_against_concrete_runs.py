@@ -19,7 +19,7 @@ INPUTS = 30
 """For each scene. `python -m bench.paths` runs 10,000."""
 
 
-def test_every_function_of_the_source_has_a_scene_or_a_reason() -> None:
+def test_every_function_of_malachi_has_a_symbolic_example_or_is_listed_as_exempt() -> None:
     shown = {scene.function for scene in SCENES}
 
     assert not (FUNCTIONS | NEIGHBOURS) - shown - WITHOUT_NUMBERS - set(REFUSED)
@@ -38,7 +38,7 @@ def boundaries() -> dict[str, list[ReplayedDraw]]:
 @pytest.mark.slow_except(every=20)
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.name)
-def test_for_all_integers_exactly_one_path_says_what_a_function_does(scene: Scene) -> None:
+def test_the_symbolic_paths_of_a_function_cover_all_integers_without_overlap(scene: Scene) -> None:
     found = explored(scene)
     source = random.Random(scene.name)
     largest = max(found.values(), key=len)
@@ -59,7 +59,7 @@ def test_for_all_integers_exactly_one_path_says_what_a_function_does(scene: Scen
     }
 
 
-def test_a_path_that_says_something_else_is_noticed() -> None:
+def test_a_symbolic_path_that_disagrees_with_a_concrete_run_is_detected() -> None:
     scene = next(each for each in SCENES if each.name == "adopt_offsets")
     wrong = {
         shape: tuple(replace(path, outcome="something else") for path in paths)

@@ -42,7 +42,7 @@ def test_what_cancels_out_is_a_plain_integer() -> None:
     assert type(one - one + 7) is int
 
 
-def test_a_comparison_takes_both_ways_where_both_are_open() -> None:
+def test_a_comparison_explores_both_branches_if_both_are_feasible() -> None:
     explorer = Explorer()
 
     found = [path.outcome for path in explorer.paths(lambda: explorer.integer("n") < 3)]
@@ -50,7 +50,7 @@ def test_a_comparison_takes_both_ways_where_both_are_open() -> None:
     assert sorted(found) == [False, True]
 
 
-def test_a_comparison_takes_one_way_where_the_other_is_shut() -> None:
+def test_a_comparison_skips_an_infeasible_branch() -> None:
     explorer = Explorer()
 
     found = [path.outcome for path in explorer.paths(lambda: explorer.integer("n", 3) < 3)]
@@ -58,7 +58,7 @@ def test_a_comparison_takes_one_way_where_the_other_is_shut() -> None:
     assert found == [False]
 
 
-def test_what_two_conditions_leave_open_is_for_the_solver_to_say() -> None:
+def test_the_solver_prunes_a_path_with_contradictory_conditions() -> None:
     explorer = Explorer()
 
     def run() -> bool:
@@ -69,7 +69,7 @@ def test_what_two_conditions_leave_open_is_for_the_solver_to_say() -> None:
 
 
 @pytest.mark.parametrize("sign", ["<", "<=", ">", ">=", "==", "!="])
-def test_a_path_is_for_the_integers_that_its_witness_says(sign: str) -> None:
+def test_the_witness_of_a_path_gives_the_outcome_of_that_path(sign: str) -> None:
     explorer = Explorer()
 
     def run() -> bool:
@@ -124,7 +124,7 @@ def test_half_of_an_unknown_is_exact() -> None:
         assert half == number // 2
 
 
-def test_an_assumption_leaves_out_what_it_does_not_hold_of() -> None:
+def test_an_assumption_prunes_the_paths_that_contradict_it() -> None:
     explorer = Explorer()
 
     def run() -> bool:
@@ -150,7 +150,7 @@ def test_listed_values_that_an_assumption_rules_out_are_refused() -> None:
         ReplayedDraw({"n": 1}, {}).assume(lambda: False)
 
 
-def test_conditions_that_leave_integers_out_or_share_some_are_told() -> None:
+def test_gaps_and_overlaps_between_path_conditions_are_detected() -> None:
     explorer = Explorer()
     low, high = explorer.paths(lambda: explorer.integer("n") < 3)
 
@@ -173,7 +173,7 @@ def test_a_solver_that_gives_up_decides_nothing() -> None:
         list(explorer.paths(run))
 
 
-def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good(golden) -> None:
+def test_the_time_limit_ends_an_exploration_in_which_every_input_is_excluded(golden) -> None:
     explorer = Explorer(Solver(timeout=0.05))
     drawn = []
 
@@ -203,7 +203,9 @@ def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good(golden) -
         ("positive constant", lambda number: number // 0),
     ],
 )
-def test_what_needs_the_value_is_refused_by_name(what: str, asked: object) -> None:
+def test_an_operation_that_needs_a_concrete_value_is_refused_by_name(
+    what: str, asked: object
+) -> None:
     assert callable(asked)
 
     with pytest.raises(NotSymbolicError, match=what):
@@ -225,7 +227,7 @@ def test_a_keyspace_of_unknown_size_is_refused_and_not_taken_for_a_wrong_one() -
         list(explorer.paths(run))
 
 
-def test_buddies_are_a_matter_of_bits_and_refused() -> None:
+def test_the_bitwise_buddy_test_is_refused_on_symbolic_integers() -> None:
     explorer = Explorer()
     metadata = next(iter(vnodes.single().vnodes.values()))
 
@@ -252,7 +254,7 @@ def test_an_unknown_number_of_replicas_is_refused() -> None:
         list(explorer.paths(run))
 
 
-def test_a_run_counts_as_so_many_records_wherever_the_reference_counts() -> None:
+def test_the_store_treats_a_run_of_three_records_like_three_single_records() -> None:
     three = tuple(record_of("f1", 1, number) for number in (1, 2, 3))
     size = store.byte_size(Log(Offset(0), three))
 
@@ -265,7 +267,7 @@ def test_a_run_counts_as_so_many_records_wherever_the_reference_counts() -> None
     assert closed[1:] == store.fence(store.append(Log(Offset(4)), three)[0])[1:]
 
 
-def test_outside_of_a_measured_block_nothing_has_changed() -> None:
+def test_the_symbolic_len_is_removed_when_its_context_ends() -> None:
     with symbolic_lengths():
         assert "len" in vars(store)
 
@@ -275,7 +277,7 @@ def test_outside_of_a_measured_block_nothing_has_changed() -> None:
     assert produce_plan.__globals__.get("len") is None
 
 
-def test_what_a_step_showed_on_one_path_is_not_kept_for_another():
+def test_transitions_are_not_cached_across_symbolic_paths():
     step, parts = Step("idle", "idle", (), (), list), {}
     source = for_search.ModelView([step], {}, lambda *_: None, lambda _: frozenset(), list)
     given = source, step, parts, parts

@@ -154,7 +154,7 @@ def offsets_of(answer: object) -> list[int]:
     return found
 
 
-def test_a_store_of_stretches_answers_as_the_one_that_holds_records() -> None:
+def test_the_symbolic_store_answers_reads_like_the_concrete_store() -> None:
     """[RDG-35] On 2,000 logs and questions drawn by chance."""
     source = random.Random(1)
     for _ in range(2_000):
@@ -181,7 +181,7 @@ def page_with(*skips: tuple[int, int]) -> Passage:
     return Passage((RANGE,), START, Count(1), Page((), Cursor(0, Offset(9)), found), ())
 
 
-def test_an_offset_that_is_gone_lies_in_one_skip() -> None:
+def test_each_missing_offset_must_be_in_exactly_one_skip() -> None:
     law = reading.a_skip_counts_each_offset_that_is_gone_once
 
     assert law(page_with((2, 3)), 0, Offset(4), True)
@@ -198,7 +198,7 @@ def test_a_page_in_order_goes_up_and_gives_nothing_twice() -> None:
     assert not law([(1, 0, 2), (0, 5, 1)])
 
 
-def test_a_page_of_a_history_that_stays_is_caught() -> None:
+def test_a_history_page_whose_cursor_does_not_advance_is_caught() -> None:
     law = reading.a_page_of_a_history_is_further_on
     at = Cursor(0, Offset(4))
 

@@ -66,7 +66,7 @@ def in_turns(draw: Draw) -> tuple[object, object, int]:
     return whole, found, count
 
 
-def test_a_page_is_its_turns_one_behind_the_other() -> None:
+def test_a_page_equals_the_result_of_its_loop_iterations_in_sequence() -> None:
     """[RDG-17] On 300 scenes drawn by chance, of which many go on over several turns."""
     source = random.Random(1)
     turns: list[int] = []
@@ -136,7 +136,7 @@ CHANGES: dict[str, tuple[Change, int, str, Mapping[str, int]]] = {
 
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", CHANGES)
-def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
+def test_a_defect_in_one_loop_iteration_is_refuted_with_a_replayable_counterexample(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """[RDG-14, RDG-22] With the page so far, the sources and the answer on plain integers."""
@@ -156,7 +156,7 @@ def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
         assert max(found.values.values()) >= BILLION
 
 
-def test_a_turn_leaves_the_reader_as_it_was() -> None:
+def test_the_reading_module_is_restored_after_running_one_iteration() -> None:
     own = dict(vars(machine))
 
     with patched_for_one_iteration(None):

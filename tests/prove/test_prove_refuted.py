@@ -137,7 +137,9 @@ def test_a_step_is_known_for_each_law_that_can_be_left_out() -> None:
 @pytest.mark.slow_except(every=5)
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("law", RESTING)
-def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str) -> None:
+def test_omitting_a_supporting_invariant_refutes_its_dependent_and_is_named_as_the_cause(
+    law: str,
+) -> None:
     """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very law excludes."""
     step, other, segments = RESTING[law]
 
@@ -150,7 +152,7 @@ def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str
 
 
 @pytest.mark.slow
-def test_a_law_left_out_is_told_with_two_states_and_no_run(
+def test_omitting_an_invariant_shows_a_counterexample_to_induction_without_a_run(
     only: Callable[..., None], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     only("f1/s0 closes")
@@ -170,7 +172,7 @@ def test_a_law_left_out_is_told_with_two_states_and_no_run(
     golden("prove", out, "REFUTED", " of faults, ", ": a_latch_names_the_end_of_its_log")
 
 
-def test_a_law_that_cannot_be_left_out_is_answered_with_those_that_can(
+def test_refusing_to_omit_an_invariant_lists_those_that_can_be_omitted(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     code = run(["prove", "--without", "a_requested_roll_is_owed"])
@@ -190,7 +192,7 @@ def test_a_law_that_cannot_be_left_out_is_answered_with_those_that_can(
         ["nosuch"],
     ],
 )
-def test_an_unknown_law_is_answered_with_those_that_are_near(
+def test_an_unknown_invariant_name_gets_suggestions(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["prove", *arguments])
@@ -199,7 +201,7 @@ def test_an_unknown_law_is_answered_with_those_that_are_near(
     golden("prove", capsys.readouterr().err)
 
 
-def test_questions_are_written_into_no_folder_of_others(
+def test_smtlib_export_refuses_a_folder_with_other_files(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").touch()
@@ -211,7 +213,7 @@ def test_questions_are_written_into_no_folder_of_others(
 
 
 @pytest.mark.slow
-def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
+def test_a_reachable_refuted_step_is_reported_with_a_run(
     capsys: pytest.CaptureFixture[str],
     golden,
 ) -> None:
@@ -297,7 +299,7 @@ def adopt_below_a_million(
 
 
 @pytest.mark.slow
-def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
+def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
     """[PRD-23] No run of small batches breaks the law; a batch of a million records does."""
     law = "an_answer_only_raises_the_counter"
 
@@ -323,7 +325,7 @@ def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
     assert judging == set(invariant_names())
 
 
-def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
+def test_the_initial_state_violates_no_invariant_of_the_proof() -> None:
     parts = model_for(REFERENCE, 1).initial
 
     assert violated_invariants(parts) == ()
@@ -333,7 +335,7 @@ def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
 
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("defect", ["D02", "D03", "D12"])
-def test_a_run_to_what_a_defect_breaks_is_found_without_its_scope(defect: str) -> None:
+def test_a_violating_run_is_found_for_a_defect_without_knowing_its_scope(defect: str) -> None:
     law = "a_sealed_length_is_what_closing_answered"
 
     found = search_violating_runs(rules_of(defect), {law, REFUTED[defect].law}, 2, 1000)
@@ -359,7 +361,7 @@ def test_another_solver_gives_the_same_answers_to_what_is_exported(
     assert [second(path.read_text("utf-8")) for path in found] == answers
 
 
-def test_a_folder_that_cannot_be_made_is_told(
+def test_an_smtlib_folder_that_cannot_be_created_is_a_usage_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").touch()

@@ -143,7 +143,7 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
         (World(batches=((1, 1), ()), segments=2), (2, 110, 5, 300, 300)),
     ],
 )
-def test_states_with_unknown_integers_are_those_with_numbers(
+def test_symbolic_and_concrete_searches_reach_the_same_states(
     bounds: World, numbers: tuple[int, ...]
 ) -> None:
     """For any integers the two searches come to the very same states, none more and none less."""
@@ -174,7 +174,7 @@ def restarting() -> Model:
         (partial(model_named, "moves:batches=1+0"), (3, 170, 100)),
     ],
 )
-def test_states_of_restarts_and_of_copies_are_those_with_numbers_too(
+def test_symbolic_and_concrete_searches_agree_with_restarts_and_replicas(
     build: Callable[[], Model], numbers: tuple[int, ...]
 ) -> None:
     """[RFR-28, HEA-9, HEA-17] And as many as the explicit search finds with real records."""
@@ -232,7 +232,7 @@ def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
     assert (large.verdict, large.stopped_by) == ("unfinished", "memory")
 
 
-def test_what_needs_the_value_of_an_unknown_integer_is_refused(golden) -> None:
+def test_a_rule_that_needs_the_concrete_value_of_a_symbolic_integer_is_refused(golden) -> None:
     """Nothing is approximated: a rule that counts to an offset cannot be run."""
 
     def counting(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
@@ -246,7 +246,7 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused(golden) -> None:
         search_all_integers(model)
 
 
-def test_a_fault_on_a_way_that_some_state_takes_is_raised() -> None:
+def test_an_error_on_a_feasible_path_is_raised() -> None:
     def failing(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         if last >= MILLION:
             raise ArithmeticError(str(dispatch.count))
@@ -260,7 +260,7 @@ def test_a_fault_on_a_way_that_some_state_takes_is_raised() -> None:
         search_all_integers(model)
 
 
-def test_sums_are_one_value_where_they_are_written_alike() -> None:
+def test_symbolic_sums_with_the_same_terms_are_equal() -> None:
     one, same, other = unknown("n") + 1, 1 + unknown("n"), unknown("m") + 1
 
     with deciding(SPELLING):
@@ -276,7 +276,7 @@ def at_most(bound: int, name: str = "n") -> Atom:
     return Atom(((name, 1),), "<=", bound)
 
 
-def test_a_region_is_known_by_what_does_not_follow() -> None:
+def test_a_region_keeps_only_constraints_that_the_others_do_not_imply() -> None:
     regions = Regions((at_most(100),))
 
     low = regions.narrow(EVERYWHERE, at_most(10))
@@ -301,7 +301,7 @@ def test_a_region_is_covered_by_one_or_by_several_together() -> None:
     assert not regions.is_covered(low, (high,))
 
 
-def test_the_integers_of_a_region_add_up_to_the_least() -> None:
+def test_the_smallest_values_of_a_region_minimise_their_sum() -> None:
     least = (at_most(6).negated, at_most(2, "m").negated)
     regions = Regions(least)
 
@@ -311,7 +311,7 @@ def test_the_integers_of_a_region_add_up_to_the_least() -> None:
     assert regions.smallest_values(EVERYWHERE) == {"m": 3, "n": 7}
 
 
-def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> None:
+def test_a_scope_supports_symbolic_search_or_says_why_not() -> None:
     offered = [scope.name for scope in SCOPES if why_not_symbolic(scope) is None]
 
     assert {"roll", "faults", "batches", "age", "race", "recovery"} <= set(offered)
@@ -358,7 +358,7 @@ def test_the_size_of_a_search_is_the_same_each_time() -> None:
     assert result.shapes == report.states
 
 
-def test_a_record_takes_at_least_its_name() -> None:
+def test_concrete_records_are_distinct_and_add_up_to_the_chosen_size() -> None:
     chosen = symbolic_model(build_model("named", ONE_SEGMENT))
     values = {"f1.1.records": 3, "f1.1.bytes": 3 * LEAST_BYTES + 9, "segment_max_bytes": 9999}
     values |= {"f2.1.records": 1, "f2.1.bytes": LEAST_BYTES}

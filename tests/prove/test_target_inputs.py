@@ -178,7 +178,7 @@ def test_an_edit_of_a_replaced_function_is_reported(module, name, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_value_that_no_input_stands_for_leaves_the_induction_open():
+def test_an_output_outside_the_modelled_inputs_leaves_the_induction_undecided():
     with edited("vnode", "Send(broker, CheckDisk(disk))", "Send(broker, CheckDisk(None))"):
         result = prove_obligation("a vnode gets Tick")
 
@@ -237,7 +237,9 @@ def test_the_recorded_proof_is_about_the_code_as_it_is():
 
 
 @pytest.mark.slow
-def test_without_a_record_all_is_touched_and_the_limit_names_what_is_left(monkeypatch, tmp_path):
+def test_without_a_recorded_proof_a_timeout_lists_all_remaining_obligations_as_untried(
+    monkeypatch, tmp_path
+):
     monkeypatch.setattr(last_proof, "PATH", tmp_path / "missing.json")
 
     news = after_edit.proof_after_edit(1, limit=0.001)

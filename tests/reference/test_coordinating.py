@@ -121,7 +121,7 @@ def test_a_failover_asks_those_replicas_whose_copy_did_not_fail() -> None:
     assert failover_candidates(metadata, ALL, {(S1, B2)}) == ()
 
 
-def test_a_failover_leaves_alone_what_is_well_sealed_or_beyond_help() -> None:
+def test_a_failover_skips_segments_that_are_healthy_sealed_or_without_live_replicas() -> None:
     """[HEA-8, S38] A live primary, a dead follower, a sealed segment, none left, none at all."""
     well = active(S0)
     none_left = active(S1, replicas=(B3,))
@@ -340,7 +340,7 @@ def test_sealed_segments_expire_from_the_lowest_start_while_the_rest_is_too_larg
     assert expired(metadata, None, 0) == (S2, S0, S1)
 
 
-def test_what_is_too_old_comes_first_and_nothing_comes_twice() -> None:
+def test_segments_expire_by_age_before_size_and_each_is_listed_once() -> None:
     """[HEA-19, HEA-20, HEA-22, S30] By range, in ascending order."""
     metadata = listing(
         closed(S0, start=0, size=10, sealed_at=0),
@@ -373,7 +373,7 @@ def test_an_active_segment_is_rolled_by_age_at_its_topics_limit() -> None:
     assert age_rolls(metadata, limits, Millis(100)) == (due, unknown)
 
 
-def test_a_replica_that_answers_twice_is_one_of_the_majority() -> None:
+def test_a_replica_that_answers_twice_counts_once_towards_the_majority() -> None:
     """[HEA-9, S38] Two answers of one copy out of three are no majority."""
     metadata = Metadata(segments=Map([active(replicas=(B3, B1, B2))]))
     twice = [FenceAnswer(B2, Offset(4), ByteSize(172))] * 2

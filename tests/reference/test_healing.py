@@ -94,7 +94,7 @@ def test_healing_another_segment_leaves_the_head_where_it_is() -> None:
 
 
 @pytest.mark.parametrize("length", [2, 20])
-def test_a_healed_seal_seats_the_frontend_at_the_listed_edge(length: int) -> None:
+def test_a_seal_from_healing_moves_the_counter_to_the_sealed_end(length: int) -> None:
     """[HEA-4, S9, S10] Down as well as up, and the owed roll goes with it."""
     front = replace(busy(), view=view_after(CREATE, opened(S0, 3)))
 
@@ -110,7 +110,7 @@ def test_a_healed_seal_seats_the_frontend_at_the_listed_edge(length: int) -> Non
     )
 
 
-def test_a_healed_seal_that_lost_takes_the_edge_on_record() -> None:
+def test_a_seal_from_healing_that_loses_a_race_adopts_the_recorded_end() -> None:
     """[HEA-4, S6, S9] The command said 7, the view that came with the refusal says 2."""
     control = ControlPlane(view_after(CREATE, opened(S0), sealed(S0, 2)))
 
@@ -120,7 +120,7 @@ def test_a_healed_seal_that_lost_takes_the_edge_on_record() -> None:
     assert (healed.offsets, healed.heads) == (counting(2), Map())
 
 
-def test_a_healed_seal_of_an_older_segment_moves_nothing_of_the_frontend() -> None:
+def test_sealing_an_older_segment_in_a_heal_keeps_the_head_and_the_counter() -> None:
     """[HEA-4, S10] The head that is open now stays open."""
     view = view_after(CREATE, opened(S0))
     front = replace(busy(), view=view, heads=caching(head_of(S1, 2)), rolling=Map())
@@ -160,7 +160,7 @@ def test_a_healed_seal_without_a_listed_edge_evicts_no_other_head() -> None:
         ([], Ok()),
     ],
 )
-def test_a_heal_answers_ok_only_if_every_command_took(
+def test_a_heal_answers_ok_only_if_every_command_succeeded(
     replies: list[CommandReply], answer: CommandReply
 ) -> None:
     """[HEA-6, HEA-7, S24, D08] Else the first failure; whoever deletes a copy has to see it."""
@@ -188,7 +188,7 @@ def test_every_command_is_sent_in_order_whatever_the_ones_before_it_were_answere
     assert (healed.heads, healed.offsets) == (Map(), counting(2))
 
 
-def test_any_other_command_of_a_heal_moves_nothing_of_the_frontend() -> None:
+def test_deleting_a_segment_in_a_heal_changes_only_the_view() -> None:
     """[HEA-1, HEA-5] Only new replicas and seals speak of a head."""
     front = replace(frontend(opened(S0), sealed(S0, 2)), heads=caching(head_of(S0)))
 

@@ -7,19 +7,19 @@ from malachi_model.reference.naming import is_keyspace_bits, is_policy_name, is_
 
 
 @pytest.mark.parametrize("name", [None, 5, b"t", ("t",), "", ".", "..", "a b", "t\n"])
-def test_what_is_no_topic_name_is_refused_and_raises_nothing(name: object) -> None:
+def test_an_invalid_topic_name_is_refused_without_an_exception(name: object) -> None:
     """[RNG-6] Also where it is no text at all."""
     assert not is_topic_name(name)
 
 
 @pytest.mark.parametrize("bits", [None, 0, 33, 1.5, "4", True])
-def test_what_is_no_size_of_a_keyspace_is_refused_and_raises_nothing(bits: object) -> None:
+def test_an_invalid_keyspace_size_is_refused_without_an_exception(bits: object) -> None:
     """[RNG-7] A whole number from 1 to 32."""
     assert not is_keyspace_bits(bits)
 
 
 @pytest.mark.parametrize("name", [5, b"fast", "", ("fast",)])
-def test_what_is_no_policy_name_is_refused_and_raises_nothing(name: object) -> None:
+def test_an_invalid_policy_name_is_refused_without_an_exception(name: object) -> None:
     """[RNG-27] Also where it is no text at all."""
     assert not is_policy_name(name)
 

@@ -181,7 +181,7 @@ def test_too_few_domains_are_kept_under_a_soft_policy() -> None:
     assert set(placed) == {"a", "b"}
 
 
-def test_a_policy_nobody_knows_is_hard() -> None:
+def test_an_unknown_placement_policy_is_treated_as_hard() -> None:
     """[PLC-13] A spelling mistake must not thin out replicas."""
     placed = place(SEGMENT, names("a"), 1, None, None, 2, "sofft")
 
@@ -275,7 +275,7 @@ def test_new_brokers_and_attributes_replace_the_old_ones_and_move_nothing() -> N
     assert described == replace(front, options=replace(front.options, broker_attributes=known))
 
 
-def test_thin_replica_sets_are_counted_for_each_topic() -> None:
+def test_replica_sets_in_too_few_domains_are_counted_for_each_topic() -> None:
     """[PLC-18] Sealed segments count too, and a topic without any thin one is left out."""
     front = opened("a", "b", spread_by="rack", min_domains=2)
     apart = set_broker_attributes(front, attributes(a="x", b="y"))
@@ -285,14 +285,14 @@ def test_thin_replica_sets_are_counted_for_each_topic() -> None:
 
 
 @pytest.mark.parametrize(("spread_by", "min_domains"), [(None, 9), ("rack", None), (None, None)])
-def test_nothing_is_thin_where_nothing_was_asked_for(
+def test_no_domain_violation_is_reported_without_a_spread_requirement(
     spread_by: str | None, min_domains: int | None
 ) -> None:
     """[PLC-19] Distinct brokers are not counted instead."""
     assert domain_violations(opened("a", spread_by=spread_by, min_domains=min_domains)) == Map()
 
 
-def test_thin_replica_sets_can_be_counted_over_another_view() -> None:
+def test_domain_violations_can_be_counted_in_given_metadata() -> None:
     """[PLC-20] It saves merging the vnodes twice."""
     front = opened("a", spread_by="rack", min_domains=2)
     blank = open_frontend(brokers=names("a"), spread_by="rack", min_domains=2)

@@ -191,7 +191,7 @@ def test_a_produce_whose_registration_fails_keeps_the_groups_before_it() -> None
     assert set(front.heads) == {LEFT}
 
 
-def test_a_sealed_refusal_of_a_cached_head_seats_the_frontend_behind_it() -> None:
+def test_a_sealed_refusal_evicts_the_cached_head_and_moves_the_counter_to_its_end() -> None:
     """[PRD-22, S9, S10, P3] The retry opens where this segment closed."""
     front = replace(writer(4), rolling=owing(roll_of(S0)))
 

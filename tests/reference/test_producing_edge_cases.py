@@ -88,19 +88,19 @@ def test_a_frontend_opens_with_every_option_that_it_is_given() -> None:
     )
 
 
-def test_options_that_nobody_names_are_those_that_a_frontend_opens_with() -> None:
+def test_a_frontend_opens_with_one_replica_and_hard_placement_by_default() -> None:
     """[PLC-3] One copy, and a policy that refuses to place thinly."""
     assert frontends.open(brokers=[B1]).options == Options((B1,))
     assert Options((B1,)).replication_factor == 1
     assert Options((B1,)).placement_policy == "hard"
 
 
-def test_a_placement_without_a_policy_is_thin_rather_than_refused() -> None:
+def test_a_placement_without_a_policy_accepts_too_few_domains() -> None:
     """[PLC-11] Who names no policy wants no refusal."""
     assert place(S0, [B1], 1, "rack", Map(), 2) == (B1,)
 
 
-def test_a_map_less_a_key_that_it_has_not_is_the_map() -> None:
+def test_removing_a_missing_key_leaves_a_map_unchanged() -> None:
     """A head that is not cached can be let go of."""
     some = Map({"a": 1})
 
@@ -116,6 +116,6 @@ def test_a_map_less_a_key_that_it_has_not_is_the_map() -> None:
         (Record(b"k", b"v", headers=((b"a", b"bc"), (b"", b""))), 39 + 2 + 11 + 8),
     ],
 )
-def test_a_record_takes_so_many_bytes(record: Record, size: int) -> None:
+def test_the_encoded_size_counts_key_value_headers_and_overhead(record: Record, size: int) -> None:
     """[PRD-1] Its key and value, what surrounds them, and each header with its own surround."""
     assert encoded_size(record) == size

@@ -132,7 +132,7 @@ def test_a_lost_race_adopts_the_head_that_came_with_the_answer(race: Refusal) ->
     assert (front.view, front.sequences) == (news, numbering(2))
 
 
-def test_in_the_mode_raft_a_lost_race_adopts_what_the_caller_made_up() -> None:
+def test_in_raft_mode_a_frontend_writes_to_a_segment_whose_registration_was_refused() -> None:
     """[PRD-11, RNG-43, S5, D40] A hole of that mode: the control plane never knew the segment.
 
     The log refused the registration, and the caller's own view, which is behind, took it.
@@ -176,7 +176,7 @@ def test_any_other_failed_registration_leaves_the_frontend_as_it_was(refusal: Re
     [(Unexpected("noise"), "noise"), (Created((ROOT,)), "Created"), (Exported(None), "Exported")],
     ids=lambda value: str(value)[:8],
 )
-def test_a_strange_answer_to_a_registration_is_said_to_be_one(
+def test_an_unexpected_reply_to_a_registration_is_returned_as_an_error(
     answer: CommandReply, text: str
 ) -> None:
     """[PRD-14] Neither success nor an error: the frontend is what it was."""
@@ -203,7 +203,7 @@ def test_a_new_segment_is_placed_by_the_options_of_the_frontend() -> None:
     assert len(set(register.replica_set)) == 2
 
 
-def test_no_place_for_a_segment_means_no_command() -> None:
+def test_a_failed_placement_registers_no_segment() -> None:
     """[PLC-17, S32] A hard policy refuses before anything is registered."""
     front = frontend(brokers=(B1, B2), copies=2, min_domains=3)
     refusal = InsufficientDomains(2, 3)

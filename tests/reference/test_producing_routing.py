@@ -114,7 +114,7 @@ def test_a_retired_range_is_sent_nothing() -> None:
     assert [each.range_id for each in planned(reply).dispatches] == [child]
 
 
-def test_one_record_that_no_range_owns_refuses_all_before_anything_opens() -> None:
+def test_one_unroutable_record_refuses_the_batch_before_a_segment_opens() -> None:
     """[PRD-4, S11, S36] A sealed topic routes nothing; the first such key is named."""
     front = frontend(SealTopic(TOPIC))
     records = [record(key=b"k1"), record(key=b"k2")]

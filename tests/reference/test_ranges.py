@@ -164,7 +164,7 @@ def test_a_split_keeps_the_view_and_the_command_it_sent() -> None:
     assert split == replace(front, view=control.view, journal=(SPLIT,))
 
 
-def test_a_split_that_took_leaves_everything_but_the_view_and_the_journal_as_it_was() -> None:
+def test_a_successful_split_changes_only_the_view_and_the_journal() -> None:
     """[RNG-50] What is remembered of the parent is left to the next refresh."""
     control = ControlPlane()
     front = replace(frontend(), heads=caching(head_of(S0)), offsets=counting(3), journal=())

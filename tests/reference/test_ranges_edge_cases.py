@@ -111,7 +111,7 @@ def test_a_segment_of_a_topic_that_stays_is_sealed_while_another_topic_moves() -
     assert reply == Ok()
 
 
-def test_a_ring_has_2_to_the_32_places_where_nobody_says() -> None:
+def test_a_ring_has_32_bits_by_default() -> None:
     """[RNG-30] As many as the hash has values."""
     assert single().ring_bits == sharded([(V0, 0)]).ring_bits == 32
 
@@ -123,7 +123,7 @@ def test_a_vnode_that_was_not_held_before_is_taken_as_it_was_read() -> None:
     assert retain(new, sharded([(V0, 5)]), [V1]) == new
 
 
-def test_a_view_with_something_kept_has_the_ring_that_was_read() -> None:
+def test_retaining_the_metadata_of_an_unread_vnode_still_takes_the_new_ring() -> None:
     """[RFR-2] What is kept is a vnode's metadata, not where it stood."""
     held = after(CreateTopic(HERE.topic, 4))
     old = View(((LAST, V0),), Map({V0: held}))

@@ -35,7 +35,7 @@ def test_a_sealed_topic_has_no_active_range_and_keeps_its_segments() -> None:
     assert apply(metadata, SealTopic(T)) == (metadata, Ok())
 
 
-def test_a_deleted_topic_leaves_what_was_committed() -> None:
+def test_deleting_a_topic_keeps_its_committed_offsets() -> None:
     """[RNG-23] Topics beside it are not touched."""
     commit = CommitOffset(G, T, at(r(0)))
     others = after(create(U), register(s(0, 0, U)))
@@ -110,6 +110,6 @@ def test_a_topic_is_taken_out_whole_and_put_in_as_it_was() -> None:
     assert apply(Metadata(), InsertTopic(reply.topic)) == (whole, Ok())
 
 
-def test_nothing_is_taken_out_of_a_vnode_that_does_not_know_the_topic() -> None:
+def test_extracting_an_unknown_topic_changes_nothing() -> None:
     """[RNG-36] The answer says so."""
     assert apply(after(create(U)), ExtractTopic(T)) == (after(create(U)), Exported(None))

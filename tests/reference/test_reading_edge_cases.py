@@ -20,7 +20,7 @@ from tests.support.oracles.values import LEFT, ROOT, S0, S1, SPLIT, Shelf, opene
 EMPTY = Shelf({})
 
 
-def test_what_the_stores_of_an_ancestor_lost_is_told_from_its_highest_edge_on() -> None:
+def test_the_skip_for_an_ancestor_with_empty_stores_starts_at_its_highest_sealed_end() -> None:
     """[RDG-22, S17] What lies below an edge is a store's to answer for, and it said `eof`."""
     two = (opened(S0), sealed(S0, 2), opened(S1, 2), sealed(S1, 2), SPLIT)
 

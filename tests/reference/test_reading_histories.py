@@ -21,7 +21,7 @@ from tests.support.oracles.values import (
 )
 
 
-def test_a_history_makes_one_read_that_finds_something_a_page() -> None:
+def test_each_nonempty_read_of_a_history_becomes_one_page() -> None:
     """[RDG-9, RDG-11, RDG-26, S33, S34, P8] And ends by itself."""
     pages = history(reader(*three(), root=6), ROOT, 9, THREE)
 

@@ -143,7 +143,7 @@ def test_a_range_that_was_never_written_is_caught_up_at_0() -> None:
     assert consume(reader(), START, 9, unasked) == Page((), at(0, 0))
 
 
-def test_a_consumer_behind_everything_that_expired_is_moved_up_and_told() -> None:
+def test_a_consumer_below_the_retained_records_advances_and_gets_a_skip() -> None:
     """[RDG-19, RDG-20, RDG-25, S17, S34] Though nothing is there to read yet."""
     front = reader(opened(S0, 4), root=4)
 
@@ -155,9 +155,7 @@ def test_a_consumer_behind_everything_that_expired_is_moved_up_and_told() -> Non
     assert ahead == Page((), at(0, 7))
 
 
-def test_a_hole_with_nothing_behind_it_keeps_the_cursor_and_is_told_by_the_page_that_crosses() -> (
-    None
-):
+def test_a_gap_is_reported_as_a_skip_only_by_the_page_that_crosses_it() -> None:
     """[RDG-20, RDG-21, RDG-38, S17] Each loss is told once."""
     listed = {S0: closed(0, 1), S1: replace(closed(3, 0), state=State.ACTIVE, length=None)}
     front = replace(reader(root=4), view=view_of(listed))

@@ -31,7 +31,7 @@ def ancestor(*commands: Command, **counters: int) -> Frontend:
     return reader(*written, SPLIT, *commands, **counters)
 
 
-def test_a_pruned_head_of_an_ancestor_is_told_up_to_the_record_that_was_read() -> None:
+def test_the_skip_for_an_ancestors_expired_prefix_ends_at_the_first_record_read() -> None:
     """[RDG-20, RDG-21, RDG-25, S17] Whether or not that record is in the slice."""
     front = ancestor(DeleteSegment(S0), root=4)
     shelf = Shelf({S1: (record("x", HIGH, 2), record("y", LOW, 3))})

@@ -178,7 +178,7 @@ def test_a_replay_touches_the_view_alone() -> None:
     assert metadata(replayed).segments[S0].length == 2
 
 
-def test_a_replay_goes_on_past_what_the_read_carries_already() -> None:
+def test_a_journal_replay_continues_past_commands_that_the_view_already_has() -> None:
     """[RFR-9, S21, D35] The refusals are dropped, and what follows is applied."""
     front = frontend(opened(S0), sealed(S0, 2))
     commands: list[Command] = [CREATE, opened(S0), sealed(S0, 3), OtherCommand("x")]
@@ -237,7 +237,7 @@ def test_a_replayed_commit_of_a_group_that_the_read_lacks_is_applied() -> None:
     assert committed_offsets(after, GROUP, TOPIC) == commit(5).positions
 
 
-def test_a_refused_registration_in_the_journal_comes_true_on_a_read_without_its_cause() -> None:
+def test_a_journal_replay_applies_a_refused_registration_once_the_conflict_is_gone() -> None:
     """[RFR-6, RFR-9, S5] A hole: the view lists a head that the control plane never knew.
 
     The refusal brought a view with the head of somebody else, which was adopted, so the command

@@ -169,7 +169,7 @@ def test_the_roll_of_a_head_that_the_view_has_not_caught_up_with_is_kept(view: V
     assert drop_stale_active_segments(front) == front
 
 
-def test_heads_are_looked_at_before_rolls() -> None:
+def test_stale_heads_are_dropped_before_rolls_so_the_fence_stays_awaited() -> None:
     """[RFR-18, RFR-19, S22] A roll that goes with its head leaves the wait standing."""
     front = replace(busy(), view=view_after(CREATE, opened(S0), sealed(S0, 2), opened(S1, 2)))
 
@@ -232,7 +232,7 @@ def test_a_known_end_survives_a_probe_that_failed(counter: int) -> None:
     assert probed == replace(front, sequences=numbering(3))
 
 
-def test_a_range_that_waits_already_goes_on_waiting() -> None:
+def test_marking_an_unrecovered_range_again_changes_nothing() -> None:
     """[RFR-22, RFR-24, RFR-35, S20] Its zero is no end, and its sequence never falls."""
     front = seed_unrecovered_range(frontend(), ROOT, Sequence(3))
 

@@ -126,7 +126,7 @@ def test_a_conflicting_seal_takes_the_recorded_length_for_its_own(counter: int) 
     ],
     ids=lambda reply: type(reply).__name__,
 )
-def test_a_seal_that_does_not_take_leaves_everything_owed(
+def test_a_failed_seal_leaves_the_frontend_and_its_pending_roll_unchanged(
     answer: CommandReply, answered: Refusal
 ) -> None:
     """[ROL-5, ROL-10, ROL-48, S12, P1, D13] Nothing half done: the same fence and seal follow."""
@@ -184,7 +184,7 @@ def test_a_fences_answer_seals_while_the_view_says_active(owed: bool) -> None:
     assert recorded.offsets == counting(4)
 
 
-def test_a_late_answer_for_a_sealed_segment_only_clears() -> None:
+def test_a_late_fence_answer_for_a_sealed_segment_only_clears_the_pending_roll() -> None:
     """[ROL-26, S29, S9, D16] Its length is not this answer's to say, nor the counter."""
     front = replace(
         roller(9),
@@ -236,7 +236,7 @@ def test_the_answer_for_a_segment_that_is_gone_clears_its_roll() -> None:
     assert recorded == replace(front, rolling=Map(), fencing=Map())
 
 
-def test_an_answer_that_cannot_be_recorded_stays_owed() -> None:
+def test_a_roll_stays_pending_if_its_fence_answer_cannot_be_recorded() -> None:
     """[ROL-25, ROL-5, P1] Any other refusal is handed on, and nothing moves."""
     front = roller(9)
 

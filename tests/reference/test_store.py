@@ -48,7 +48,9 @@ def test_a_log_gives_the_next_offsets_in_order(start: int, told: list[list[str]]
 
 
 @given(batches, batches)
-def test_nothing_lands_behind_a_fence(before: list[list[str]], behind: list[list[str]]) -> None:
+def test_a_fenced_log_refuses_every_append(
+    before: list[list[str]], behind: list[list[str]]
+) -> None:
     """[ROL-2, ROL-43, S3] Whatever is tried, the log answers the end of the fence."""
     log = Log(Offset(4))
     for keys in before:
@@ -71,7 +73,7 @@ def test_a_fence_sent_twice_answers_the_same_end() -> None:
     assert once[1:] == (6, 81)
 
 
-def test_a_fence_answers_the_same_whatever_gets_past_it() -> None:
+def test_a_fence_reports_the_original_end_even_if_the_copy_has_grown_since() -> None:
     """[ROL-1] A resurrected copy that holds more still names the edge it was closed at."""
     fenced, end, size = fence(log_of(4, "a"))
     swollen = append_past_latch(fenced, batch("b"))
@@ -95,7 +97,7 @@ def test_bytes_are_those_of_the_encoded_records() -> None:
 
 
 @given(st.integers(0, 9), st.integers(1, 9))
-def test_a_read_answers_at_most_so_many_from_an_offset_on(offset: int, at_most: int) -> None:
+def test_a_read_returns_records_from_its_offset_up_to_its_limit(offset: int, at_most: int) -> None:
     """[RDG-35] Below the start it begins at the start, and past the end there is nothing."""
     log = log_of(3, "a", "b", "c")
 
@@ -126,7 +128,7 @@ def test_a_batch_is_acknowledged_when_a_majority_holds_it() -> None:
     assert copies == Map({P: log_of(4, "a"), X: log_of(4, "a")})
 
 
-def test_a_batch_without_a_majority_stands_at_the_primary_all_the_same() -> None:
+def test_a_batch_without_a_majority_stays_stored_at_the_primary() -> None:
     """[ROL-32] So its error is indefinite, and the offsets are used up."""
     copies, answer = append_with_quorum(Map(), (P, Q, X), Offset(4), batch("a"), frozenset())
 
@@ -193,7 +195,7 @@ def test_a_follower_keeps_its_own_records_and_takes_those_beyond_its_end() -> No
     assert (after[Q], answer) == (log_of(0, "z", "b"), Appended(Offset(1)))
 
 
-def test_what_was_read_once_is_read_again_whatever_comes_behind_it() -> None:
+def test_a_read_gives_the_same_records_after_later_appends_and_fences() -> None:
     """[RDG-31] Neither a batch nor a fence moves or changes what a consumer has seen."""
     log, _ = append(log_of(3, "a"), batch("b"))
     seen = read(log, Offset(3), Count(2))

@@ -250,7 +250,7 @@ def test_in_memory_the_callers_view_is_the_control_plane() -> None:
     )
 
 
-def test_an_authority_answers_with_its_own_view() -> None:
+def test_in_authoritative_mode_a_reply_brings_the_view_of_the_control_plane() -> None:
     """[RNG-42] A caller that was behind catches up, even by a refusal."""
     authority = after(single(), CreateTopic(LOW, 1), CreateTopic(HIGH, 1))
 
@@ -259,7 +259,7 @@ def test_an_authority_answers_with_its_own_view() -> None:
     assert answer == (authority, authority, AlreadyExists())
 
 
-def test_a_log_leaves_the_caller_with_its_own_view_and_its_own_command() -> None:
+def test_in_raft_mode_the_caller_applies_even_a_refused_command_to_its_own_view() -> None:
     """[RNG-43] What the log refused may stand in a view that was behind."""
     segment = SegmentId(root(LOW), Sequence(0))
     theirs = RegisterSegment(root(LOW), segment, (Broker("p"),), Offset(0))
@@ -273,7 +273,7 @@ def test_a_log_leaves_the_caller_with_its_own_view_and_its_own_command() -> None
     assert view == after(behind, mine)
 
 
-def test_a_log_decides_although_the_caller_cannot_follow() -> None:
+def test_raft_commits_a_command_that_the_callers_stale_view_cannot_apply() -> None:
     """[RNG-43] The caller's view of a topic it never heard of stays as it was."""
     authority = after(single(), CreateTopic(LOW, 1))
 
@@ -283,7 +283,7 @@ def test_a_log_decides_although_the_caller_cannot_follow() -> None:
     assert (decided, view) == (after(authority, SplitRange(root(LOW))), single())
 
 
-def test_what_could_not_be_read_is_kept() -> None:
+def test_an_unreadable_vnode_keeps_its_old_metadata_in_the_view() -> None:
     """[RFR-2, S21] A vnode that was read is taken as it was read, also when it holds less."""
     old = after(halves(), CreateTopic(LOW, 1), CreateTopic(HIGH, 1))
 

@@ -140,7 +140,7 @@ def test_the_picture_of_the_target_is_small_and_not_stale() -> None:
 
 
 @pytest.mark.slow
-def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
+def test_the_life_cycle_of_a_segment_shows_registration_fence_and_removal(
     made: tuple[GraphDrawing, ...],
 ) -> None:
     told = next(each.description for each in made if each.name == "life-of-segment")
@@ -187,7 +187,7 @@ def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
     assert boards.still == (FieldRow("e", "z"),)
 
 
-def test_a_picture_has_the_colours_of_its_reader() -> None:
+def test_a_picture_follows_the_light_or_dark_colour_scheme() -> None:
     svg = render_svg(draw_arrows("few", "Few", {("a", "b"): "go"}))
 
     assert "currentColor" in svg

@@ -158,7 +158,7 @@ def test_a_rule_that_changes_a_value_it_is_given_is_named(golden) -> None:
     golden("check", texts(model))
 
 
-def test_a_rule_that_draws_or_counts_answers_differently() -> None:
+def test_the_audit_reports_a_nondeterministic_rule() -> None:
     numbers = count()
 
     def rule(left: int) -> list[Outcome]:
@@ -171,7 +171,7 @@ def test_a_rule_that_draws_or_counts_answers_differently() -> None:
     assert (later.kind, later.who) == ("undeclared read", "step s")
 
 
-def test_a_rule_that_asks_whether_values_are_one_object_answers_differently() -> None:
+def test_the_audit_reports_a_rule_that_depends_on_object_identity() -> None:
     token = ("a", "b")
 
     def rule(held: tuple[str, str]) -> list[Outcome]:
@@ -212,7 +212,7 @@ def test_a_rule_that_answers_in_the_order_of_a_set_answers_differently() -> None
     ],
     ids=type_name,
 )
-def test_a_value_that_can_change_is_told_from_one_that_cannot(value: object, golden) -> None:
+def test_the_audit_explains_why_a_value_is_mutable(value: object, golden) -> None:
     golden("check", why_mutable(value))
 
 
@@ -266,7 +266,7 @@ def test_an_initial_value_that_can_change_is_named(golden) -> None:
         search(model)
 
 
-def test_equal_values_of_two_kinds_are_told(golden) -> None:
+def test_the_audit_reports_equal_values_of_different_types(golden) -> None:
     def rule(left: int) -> list[Outcome]:
         return [Outcome("truth", (left == left,))] if left > 0 else []  # noqa: PLR0124 - any truth
 
@@ -289,7 +289,7 @@ def answering(answer: object, left: int) -> object:
     ],
     ids=["values", "none", "iterator", "tuple"],
 )
-def test_an_answer_of_the_wrong_shape_is_told(answer: object, golden) -> None:
+def test_the_audit_reports_a_rule_result_of_the_wrong_shape(answer: object, golden) -> None:
     model = with_rule(partial(answering, answer))
 
     assert ("wrong shape", "step s") in complaints(model)
@@ -298,7 +298,7 @@ def test_an_answer_of_the_wrong_shape_is_told(answer: object, golden) -> None:
         search(model)
 
 
-def test_a_label_that_is_no_text_is_told(golden) -> None:
+def test_the_audit_reports_a_label_that_is_not_a_string(golden) -> None:
     model = with_rule(lambda left: [Outcome(left, (left,))])
 
     golden("check", texts(model))
@@ -331,7 +331,7 @@ def judged(holds: Callable[..., bool]) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.parametrize("who", list(judged(failing)))
-def test_a_judge_that_raises_is_told_by_name(who: str) -> None:
+def test_the_audit_names_a_predicate_that_raises(who: str) -> None:
     model = replace(counters(), **judged(failing)[who])
 
     assert ("fails", who) in complaints(model)
@@ -341,7 +341,7 @@ def test_a_judge_that_raises_is_told_by_name(who: str) -> None:
 
 
 @pytest.mark.parametrize("who", list(judged(silent)))
-def test_a_judge_that_says_neither_yes_nor_no_is_told_by_name(who: str, golden) -> None:
+def test_the_audit_names_a_predicate_that_returns_no_boolean(who: str, golden) -> None:
     model = replace(counters(), **judged(silent)[who])
 
     assert ("wrong shape", who) in complaints(model)
@@ -349,7 +349,7 @@ def test_a_judge_that_says_neither_yes_nor_no_is_told_by_name(who: str, golden) 
         search(model)
 
 
-def test_a_judge_that_answers_by_something_else_is_told() -> None:
+def test_the_audit_reports_a_nondeterministic_invariant() -> None:
     turns = count()
     law = Law("l", "T-1", "It holds.", ("left",), lambda _left: next(turns) % 2 == 0)
 
@@ -361,11 +361,11 @@ def failing_rule(_left: int) -> list[Outcome]:
     raise LookupError("nowhere")
 
 
-def test_a_rule_that_raises_is_told_by_the_name_of_its_step() -> None:
+def test_the_audit_names_the_step_whose_rule_raises() -> None:
     assert ("fails", "step s") in complaints(with_rule(failing_rule))
 
 
-def test_a_step_law_that_looks_at_an_undeclared_part_is_told(golden) -> None:
+def test_the_audit_reports_a_step_invariant_that_reads_an_undeclared_variable(golden) -> None:
     def holds(_step: Step, before: Parts, _after: Parts) -> bool:
         return before["right"] is not None
 

@@ -76,7 +76,7 @@ def test_nothing_half_written_is_left_behind(
     assert list(own_folder.iterdir()) == [fresh]
 
 
-def test_a_user_without_a_home_has_no_such_files(monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_a_user_without_a_home_folder_has_no_cache(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     def unknown(_user: int) -> None:
         raise KeyError
 

@@ -123,7 +123,7 @@ def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path, golden) 
         search(counters(81), options=options(tmp_path, plain_states=50, resume=True))
 
 
-def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
+def test_a_checkpoint_is_refused_if_the_rules_behave_differently_despite_an_equal_hash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     monkeypatch.setattr(fingerprints, "deep_hash", lambda *_, **__: "")

@@ -37,7 +37,7 @@ def same(left: Report, right: Report) -> bool:
     return replace(left, **keep) == replace(right, **keep)
 
 
-def test_a_goal_that_takes_too_many_questions_is_counted_for_some_layers(
+def test_an_expensive_goal_is_counted_only_in_the_first_layers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The same layers in both engines, and then it is said that there are more."""
@@ -201,7 +201,7 @@ def test_rows_grow_wider_as_more_values_are_met() -> None:
 
 
 @pytest.mark.slow
-def test_one_answer_may_bring_more_values_than_any_row_has_room_for() -> None:
+def test_rows_widen_when_one_step_yields_more_new_values_than_fit() -> None:
     """Their ids are too wide even for the word that they stand in; the rows grow first."""
 
     def burst(value: int) -> list[Outcome]:
@@ -301,7 +301,7 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
     golden("check", line, FOLDER_VARIABLE)
 
 
-def test_a_compiler_that_would_get_too_little_memory_is_not_begun(
+def test_the_search_does_without_the_compiler_when_memory_is_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
@@ -395,7 +395,7 @@ def test_an_expected_size_changes_nothing_that_is_found(expected):
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
 @pytest.mark.parametrize("limit", [12, 99])
-def test_a_law_of_each_part_is_asked_about_single_values_and_judges_alike(options, limit):
+def test_a_per_variable_invariant_gives_the_same_verdict_with_fewer_evaluations(options, limit):
     whole = Law("below", "T-1", "", ("left", "right"), lambda *values: max(values) < limit)
 
     joint, single = (

@@ -142,7 +142,7 @@ def test_a_model_with_a_wrong_name_is_refused_and_told_by_the_audit(what: str) -
 
 
 @pytest.mark.parametrize("entry", list(ENTRIES))
-def test_every_way_into_a_model_looks_at_its_names_first(entry: str) -> None:
+def test_every_entry_point_validates_the_names_in_a_model_first(entry: str) -> None:
     model, text = BROKEN["a rule that a step invariant misspells"]
 
     with pytest.raises(ModelError, match=text):
@@ -257,7 +257,7 @@ RAW: dict[str, tuple[Model, str, str]] = {
 
 
 @pytest.mark.parametrize("what", list(RAW))
-def test_whatever_a_model_raises_is_a_fault_of_the_one_that_raised_it(what: str) -> None:
+def test_an_exception_in_a_model_is_blamed_on_the_function_that_raised_it(what: str) -> None:
     model, who, text = RAW[what]
 
     with pytest.raises(ModelError, match=f"^{who}.*{text}"):
@@ -273,7 +273,7 @@ def test_the_audit_complains_of_what_a_model_raises_and_raises_nothing(what: str
     assert kinds & {"fails", "wrong shape"}
 
 
-def test_a_value_that_fails_only_beside_another_does_not_end_the_audit() -> None:
+def test_a_value_that_raises_in_a_comparison_does_not_crash_the_audit() -> None:
     class Touchy(Sore):
         __hash__ = Sore.__hash__
 
@@ -298,7 +298,7 @@ def test_a_value_that_fails_only_beside_another_does_not_end_the_audit() -> None
         search(model)
 
 
-def test_a_user_who_interrupts_is_nobodys_fault() -> None:
+def test_a_keyboard_interrupt_is_not_reported_as_a_model_error() -> None:
     def interrupted(_left: int) -> bool:
         raise KeyboardInterrupt
 

@@ -86,7 +86,7 @@ def test_a_slice_around_a_trace_keeps_what_is_near_it(radius: int, states: int) 
     assert len(graph.nodes) == states
 
 
-def test_a_view_merges_the_states_of_which_the_same_is_seen() -> None:
+def test_a_projection_merges_states_that_agree_on_its_variables() -> None:
     view = project_graph(reachable_graph(relay(1)), ["receiver"])
 
     assert [(dict(node.parts), node.states) for node in view.nodes] == [

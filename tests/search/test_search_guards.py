@@ -24,7 +24,7 @@ TIGHT = Guard(("left",), lambda left: left < 2)
 
 
 @pytest.mark.parametrize("engine", ["plain", "compiled"])
-def test_a_guard_spares_rules_and_no_state(engine: str) -> None:
+def test_a_guard_saves_rule_calls_without_losing_states(engine: str) -> None:
     options = Options(engine="plain" if engine == "plain" else "compiled", plain_states=2)
 
     free, spared = (search(guarded(guard), options=options) for guard in (None, LOOSE))

@@ -48,7 +48,7 @@ def taken_in(owner: Partition, size: int | None) -> Partition:
     return owner
 
 
-def test_rows_taken_in_by_portions_are_the_same_rows(tmp_path: Path) -> None:
+def test_inserting_rows_in_chunks_on_disk_equals_inserting_them_at_once(tmp_path: Path) -> None:
     spilled = Partition(2)
     spilled.spill(tmp_path, "rows")
 
@@ -71,7 +71,7 @@ def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
     assert (first, second) == ((None, False), (None, True))
 
 
-def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
+def test_a_search_stops_if_spilling_rows_cannot_meet_the_memory_budget(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     budget = RamBudget(100 << 20, tmp_path)
@@ -124,7 +124,7 @@ def test_new_rows_stay_in_memory_where_the_disk_has_no_room_for_them(
     assert taken_in(owners[0], None).count > 8_000
 
 
-def test_rows_of_a_log_that_had_to_move_are_the_same_rows(tmp_path: Path) -> None:
+def test_a_block_keeps_its_contents_when_it_grows(tmp_path: Path) -> None:
     log, on_disk = Block(10), Block(10, tmp_path / "log")
     for block in (log, on_disk):
         block.put(0, range(10))

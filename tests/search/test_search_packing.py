@@ -19,7 +19,7 @@ def fields(layout: BitLayout) -> list[tuple[int, range]]:
 
 @pytest.mark.slow
 @given(COUNTS)
-def test_no_two_parts_share_a_bit_and_the_highest_bit_is_nobodys(counts: list[int]) -> None:
+def test_no_two_variables_share_a_bit_and_the_highest_bit_is_reserved(counts: list[int]) -> None:
     layout = layout_for(counts)
 
     taken = [(word, bit) for word, bits in fields(layout) for bit in bits]

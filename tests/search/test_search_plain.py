@@ -17,7 +17,7 @@ from malachi_model.checker.support.errors import InternalError, ModelError
 from tests.support.search_models import below, counters
 
 
-def test_every_state_is_counted_once_and_every_outcome_always() -> None:
+def test_a_search_counts_distinct_states_and_all_transitions() -> None:
     report = search(counters())
 
     assert (report.states, report.transitions, report.depth) == (16, 40, 6)

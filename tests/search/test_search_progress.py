@@ -36,7 +36,7 @@ def verdicts(report: Report) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("losses", [0, 1, 3])
-def test_what_is_lost_only_so_often_arrives_at_last(losses: int) -> None:
+def test_a_message_eventually_arrives_if_losses_are_bounded(losses: int) -> None:
     report = search(relay(losses))
 
     assert report.verdict == "holds"
@@ -96,7 +96,7 @@ def test_an_interrupt_keeps_the_goals_that_were_judged(monkeypatch, losses, of_g
     assert verdicts(report) == {"the_letter_arrives": of_goal, "no_dead_end": "unfinished"}
 
 
-def test_what_may_be_lost_for_ever_is_shown_as_a_lasso(golden) -> None:
+def test_unbounded_message_loss_gives_a_lasso_counterexample(golden) -> None:
     report = search(relay(losses=None))
 
     assert verdicts(report) == {"the_letter_arrives": "broken", "no_dead_end": "holds"}
@@ -107,9 +107,7 @@ def test_what_may_be_lost_for_ever_is_shown_as_a_lasso(golden) -> None:
 @pytest.mark.parametrize(
     ("fair", "moves"), [({"send"}, 1), ({"deliver"}, 0), ({"the letter is posted"}, 1), (set(), 0)]
 )
-def test_without_its_fairness_the_letter_may_lie_for_ever(
-    fair: set[str], moves: int, golden
-) -> None:
+def test_without_fairness_a_message_may_never_arrive(fair: set[str], moves: int, golden) -> None:
     report = search(replace(relay(1), fair=frozenset(fair)))
 
     assert verdicts(report)["the_letter_arrives"] == "broken"
@@ -135,7 +133,7 @@ def posted_arrives(model: Model, fair: str) -> Model:
     return replace(model, progress=(goal,), fair=frozenset({fair}))
 
 
-def test_a_goal_is_owed_only_from_where_it_is_due() -> None:
+def test_a_progress_goal_is_required_only_after_its_trigger_holds() -> None:
     owing = search(posted_arrives(relay(0), "deliver"))
     unfair = search(posted_arrives(relay(0), "send"))
     losing = search(posted_arrives(relay(1), "deliver"))
@@ -160,7 +158,7 @@ def test_a_goal_that_stays_possible_holds_without_any_fairness() -> None:
     assert careful.states == 3
 
 
-def test_a_possible_goal_is_missed_only_where_it_is_owed() -> None:
+def test_a_reachability_goal_is_required_only_where_its_trigger_holds() -> None:
     model = locked_box()
     goal = replace(
         model.progress[0],
@@ -172,7 +170,7 @@ def test_a_possible_goal_is_missed_only_where_it_is_owed() -> None:
     assert search(replace(model, progress=(goal,))).verdict == "holds"
 
 
-def test_a_dead_end_is_broken_unless_the_world_may_rest_there(golden) -> None:
+def test_a_deadlock_is_a_violation_unless_the_state_is_accepting(golden) -> None:
     starving, fed = search(diners()), search(diners(is_ordered=True))
 
     assert fed.verdict == "holds"
@@ -202,7 +200,7 @@ def test_progress_is_not_judged_where_a_law_is_broken_or_the_search_is_cut() -> 
     assert verdicts(cut)["the_letter_arrives"] == "unfinished"
 
 
-def test_a_fair_name_that_nothing_bears_is_refused(golden) -> None:
+def test_fairness_for_an_unknown_step_is_refused(golden) -> None:
     with golden.raises("check", ModelError, "'sned'"):
         search(replace(relay(), fair=frozenset({"sned"})))
 
@@ -244,7 +242,7 @@ def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> N
         confirm_lasso(model, replace(trace, moves=(), loop=0), goal)
 
 
-def test_a_way_that_the_rules_do_not_confirm_as_the_end_is_an_internal_error(golden) -> None:
+def test_an_unconfirmed_dead_end_or_unreachable_goal_is_an_internal_error(golden) -> None:
     box, table = locked_box(), diners()
     lost, stuck, rest = trace_of(box), trace_of(table), table.accepting
     assert rest is not None
@@ -328,7 +326,7 @@ def is_broken(model: Model, goal: ProgressGoal) -> bool:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(200))
-def test_random_graphs_are_judged_as_every_set_of_states_says(seed: int) -> None:
+def test_liveness_verdicts_on_random_graphs_match_a_brute_force_check(seed: int) -> None:
     model = random_model(seed)
 
     found = check_progress(model)

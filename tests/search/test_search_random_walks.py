@@ -125,7 +125,7 @@ def _choices(model: Model, sentry: WalkMonitor, report: WalkReport) -> list[Choi
     return path.choices
 
 
-def test_a_path_forgets_the_ways_round() -> None:
+def test_an_acyclic_run_drops_its_cycles() -> None:
     path = AcyclicRun(WalkMonitor(Tables(counters())))
 
     for choice in [(0, 0), (2, 0), (2, 0), (1, 0), (2, 0), (2, 0)]:
@@ -143,7 +143,7 @@ def test_a_walk_depends_on_the_seed() -> None:
 
 
 @pytest.mark.slow
-def test_goals_reached_and_rules_that_never_fired_are_told() -> None:
+def test_random_walks_report_reached_goals_and_rules_that_never_fired() -> None:
     goals = (
         Goal("far", ("left",), lambda left: left == 3),
         Goal("too_far", ("left", "right"), lambda left, right: left + right == 7),

@@ -30,7 +30,7 @@ def test_every_shortest_way_to_a_broken_law_is_found_in_the_order_of_the_steps()
     assert steps_of(found) == [["right up", "right up"]]
 
 
-def test_ways_that_meet_are_told_one_by_one() -> None:
+def test_shortest_traces_to_the_same_state_are_listed_separately() -> None:
     law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
     model = counters(laws=(law,))
 
@@ -45,7 +45,7 @@ def test_ways_that_meet_are_told_one_by_one() -> None:
     assert found[0] == search(model).trace
 
 
-def test_no_more_are_told_than_were_asked_for() -> None:
+def test_the_number_of_shortest_traces_is_limited_as_requested() -> None:
     law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
     model = counters(laws=(law,))
     trace = first_of(search(model).trace)
@@ -77,7 +77,7 @@ def test_a_law_that_the_initial_state_breaks_has_one_counterexample() -> None:
     assert all_shortest_traces(model, trace, 10) == (trace,)
 
 
-def test_the_trace_of_a_dead_end_stays_alone() -> None:
+def test_a_deadlock_has_only_one_shortest_trace_listed() -> None:
     trace = first_of(search(diners()).trace)
 
     assert all_shortest_traces(diners(), trace, 10) == (trace,)

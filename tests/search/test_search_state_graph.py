@@ -59,7 +59,7 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_ways_within_a_region_are_the_shortest() -> None:
+def test_paths_within_a_subgraph_are_shortest() -> None:
     scope = scope_named("settling")
     assert scope is not None
     recorded = build_graph(scope.build(), max_depth=9)

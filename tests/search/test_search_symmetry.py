@@ -70,7 +70,9 @@ def trio(most: int = 3, **changes: object) -> Model:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("model", [fencecore(2, 1, 1), fencecore(2, 1, 2), trio(4)])
-def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) -> None:
+def test_the_symmetry_classes_of_a_reduced_search_add_up_to_the_full_state_count(
+    model: Model,
+) -> None:
     whole = search(model, options=WHOLE)
     reduced = SymmetricSearch(model, Limits())
 
@@ -85,7 +87,7 @@ def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) 
     )
 
 
-def test_three_that_may_all_change_places_leave_a_sixth_of_the_states_and_some() -> None:
+def test_three_interchangeable_processes_reduce_to_one_state_per_symmetry_class() -> None:
     report = search(trio(4), options=REDUCED)
 
     assert report.states == 35
@@ -168,7 +170,7 @@ PAINTS = ("red", "blue", "green")
 
 
 @pytest.mark.parametrize("engine", ["plain", "compiled"])
-def test_colours_that_stand_in_values_alone_are_interchangeable(engine: Engine) -> None:
+def test_a_symmetry_can_rename_values_without_renaming_variables(engine: Engine) -> None:
     options = Options(symmetry=True, engine=engine, plain_states=10)
     # Burnside: the average over the exchanges of the states that each leaves as they are.
     for count in (3, 6):
@@ -204,7 +206,7 @@ def test_a_law_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine
         painted(steps=(dipped("a", "red", "blue"),)),
     ],
 )
-def test_a_symmetry_that_is_none_is_refused(model: Model, golden) -> None:
+def test_a_false_symmetry_is_refused(model: Model, golden) -> None:
     with golden.raises("check", ModelError):
         search(model, options=REDUCED)
 
@@ -219,7 +221,7 @@ def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry(golden) -> N
 
 
 @pytest.mark.slow
-def test_more_ways_to_rename_a_state_bring_machine_code_sooner() -> None:
+def test_a_larger_symmetry_group_switches_to_the_compiled_engine_sooner() -> None:
     """Plain Python would make six states of each, where three frontends change places."""
     few, many = (
         search(fencecore(2, 1, 1), options=REDUCED),

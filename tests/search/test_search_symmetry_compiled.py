@@ -110,7 +110,7 @@ def test_the_defect_of_fencecore_takes_six_steps() -> None:
     assert len(report.trace.moves) == 6
 
 
-def test_three_guests_leave_a_sixth_of_the_states_and_some() -> None:
+def test_three_interchangeable_processes_reduce_the_states_almost_sixfold() -> None:
     whole = search(line(3), options=Options(engine="plain"))
 
     reduced = search(line(3), options=compiled())
@@ -121,7 +121,7 @@ def test_three_guests_leave_a_sixth_of_the_states_and_some() -> None:
 
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
-def test_a_symmetry_that_is_none_late_in_the_search_is_refused(options: Options, golden) -> None:
+def test_a_symmetry_that_fails_late_in_the_search_is_refused(options: Options, golden) -> None:
     with golden.raises("check", ModelError) as caught:
         search(line(3, hasty="c"), options=options)
 
@@ -130,7 +130,7 @@ def test_a_symmetry_that_is_none_late_in_the_search_is_refused(options: Options,
 
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
-def test_a_guard_that_knows_names_is_refused(options: Options, golden) -> None:
+def test_a_guard_that_breaks_the_symmetry_is_refused(options: Options, golden) -> None:
     model = line()
     tight, loose = (Guard(("a",), lambda rounds, most=most: rounds < most) for most in (2, 3))
     guards = {"a joins": tight, "b joins": replace(loose, reads=("b",))}
@@ -202,7 +202,7 @@ def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path, golden) -> 
 
 
 @pytest.mark.parametrize("kind", ["machine code", "Python"])
-def test_the_kernel_turns_rows_into_those_that_stand_for_them(kind: str) -> None:
+def test_the_kernel_maps_each_row_to_its_canonical_representative(kind: str) -> None:
     begun = SymmetricSearch(line(), Limits())
     begun.run()
     layout = layout_for([len(values) for values in begun.tables.values], least_words=2)

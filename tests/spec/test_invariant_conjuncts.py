@@ -57,12 +57,12 @@ def is_noticed(law: Law, cases: Iterable[Case]) -> bool:
 
 
 @pytest.mark.parametrize("case", CASES, ids=title)
-def test_a_law_falls_by_each_of_its_conjuncts_alone(case: Case) -> None:
+def test_violating_any_single_conjunct_violates_the_invariant(case: Case) -> None:
     """[ROL-8, PRD-31, RNG-8, RFR-2, ROL-18, RDG-20, RFR-12, PLC-10, RFR-23] And holds beside it."""
     assert case.holds(case.law) is not bool(case.broken)
 
 
-def test_no_operand_of_a_law_can_be_struck_unnoticed() -> None:
+def test_removing_any_operand_of_an_invariant_fails_some_example() -> None:
     """Of each `and` and `or` and of each chain of comparisons, but for what changes nothing."""
     unnoticed = {
         (name, what)
@@ -74,7 +74,7 @@ def test_no_operand_of_a_law_can_be_struck_unnoticed() -> None:
     assert unnoticed == set(EQUIVALENT)
 
 
-def test_a_law_falls_only_where_its_premise_is_met() -> None:
+def test_an_invariant_is_violated_only_where_its_precondition_holds() -> None:
     """Of every case that breaks it, it says that it speaks."""
     known = premises()
 

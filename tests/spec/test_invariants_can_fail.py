@@ -39,7 +39,7 @@ def names_of(model: Model) -> set[str]:
 @pytest.mark.slow_except(every=11)
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("change", UNNUMBERED, ids=lambda change: change.name)
-def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
+def test_each_unnumbered_defect_is_caught_by_its_invariant(change: Defect) -> None:
     model = judged_by(change.put_into(change.scope), {change.caught_by})
 
     report = search(model, max_states=200_000)
@@ -81,7 +81,7 @@ def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
     assert verdict_of(report.trace, Setup(finding.scope, finding=finding.name)) == "as expected"
 
 
-def test_every_tempting_law_is_a_finding() -> None:
+def test_every_plausible_but_false_invariant_has_a_finding() -> None:
     tempting = {name for name, law in all_invariants().items() if is_tempting(law)}
 
     assert len(tempting) > 10

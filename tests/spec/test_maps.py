@@ -23,7 +23,7 @@ class Clumsy(int):
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("key", [int, str, Clumsy])
 @pytest.mark.parametrize("seed", range(3))
-def test_any_changes_leave_what_they_leave_of_a_dictionary(key, seed):
+def test_persistent_map_matches_a_dict_under_random_changes(key, seed):
     draw = random.Random(f"{key} {seed}")
     made, expected, earlier = PersistentMap(), {}, []
     for turn in range(1_500):
@@ -54,7 +54,7 @@ def test_any_changes_leave_what_they_leave_of_a_dictionary(key, seed):
         assert list(one.values()) == [entries[each] for each in one]
 
 
-def test_it_is_a_value():
+def test_persistent_map_is_immutable_and_compares_by_value():
     one = PersistentMap({"a": (1,)}, b=2)
 
     assert one == PersistentMap([("b", 2), ("a", (1,))])
@@ -73,7 +73,7 @@ def test_it_is_a_value():
         hash(PersistentMap(a=[]))
 
 
-def test_a_mutation_leaves_its_map_alone_and_ends():
+def test_a_mutation_keeps_the_original_map_and_is_unusable_once_finished():
     one = PersistentMap(a=1, b=2)
 
     with one.mutate() as changed:
@@ -87,7 +87,7 @@ def test_a_mutation_leaves_its_map_alone_and_ends():
         changed["a"] = 5
 
 
-def test_it_has_what_the_map_of_immutables_has():
+def test_persistent_map_has_every_public_method_of_the_immutables_map():
     immutables = pytest.importorskip("immutables")
     public = {name for name in dir(immutables.Map) if not name.startswith("_")}
 
@@ -96,7 +96,7 @@ def test_it_has_what_the_map_of_immutables_has():
 
 
 @pytest.mark.slow
-def test_without_immutables_it_is_what_the_reference_uses():
+def test_the_reference_falls_back_to_persistent_map_without_immutables():
     """Fewer packages change no result: the same search finds the same states."""
     program = (
         "import sys; sys.modules['immutables'] = None\n"

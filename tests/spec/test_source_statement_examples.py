@@ -246,7 +246,7 @@ def test_the_control_plane_takes_a_sequence_below_a_listed_one(cluster):
 
 
 @pytest.mark.parametrize("reply", [Failed("timeout"), Migrating(), NoSuchSegment()])
-def test_a_move_that_did_not_take_still_moves_the_cached_head(cluster, reply):
+def test_a_failed_replica_move_still_changes_the_cached_head(cluster, reply):
     """[HEA-2]"""
     front = cluster.write(cluster.open())
 
@@ -337,7 +337,7 @@ def test_a_refused_registration_that_changed_the_view_is_journaled(mode):
     assert (len(cluster.control.sent), len(cluster.control.took)) == (2, 1)
 
 
-def test_a_replay_cannot_tell_a_group_that_went_back_from_one_that_others_moved_on():
+def test_a_journal_replay_cannot_distinguish_a_rewound_group_from_an_advanced_one():
     """[RFR-10, RFR-33] The same read and the same journal, and the truth is 2 or 5."""
     back, on = Cluster(), Cluster()
     back.tell(commit(5))
@@ -363,7 +363,7 @@ def test_a_binding_that_the_read_already_carries_is_replayed_over_a_later_one(cl
 
 
 @pytest.mark.parametrize(("mode", "seen"), [("raft", None), ("authoritative", "gold")])
-def test_a_read_takes_back_what_a_reply_showed_of_others(mode, seen):
+def test_an_older_metadata_read_undoes_changes_learned_from_a_reply(mode, seen):
     """[RFR-1, RNG-42, RNG-43] In the mode raft a reply shows nothing of others."""
     cluster = Cluster(mode)
     front, read = cluster.open(), cluster.control.view
@@ -387,7 +387,7 @@ def test_an_unanswered_plan_on_an_adopted_head_is_no_learned_end(cluster):
     assert cluster.consume(front, ROOT, Cursor(0, 1)) == MetadataUnavailable()
 
 
-def test_an_answer_a_seal_a_seed_and_a_registration_each_teach_the_end(cluster):
+def test_a_frontend_learns_the_end_from_an_answer_a_seal_a_seed_or_a_registration(cluster):
     """[RFR-35, RFR-23]"""
     registered = cluster.plan(cluster.open())
     guessing = cluster.plan(cluster.open())
@@ -426,7 +426,7 @@ def test_a_counter_that_is_behind_ends_a_read_and_an_ancestor_early(cluster):
 
 
 @pytest.mark.parametrize("behind", [(), (4,), (0,), (0, 0), (0, 4)])
-def test_a_loss_in_an_ancestor_is_told_whatever_lies_behind_it(cluster, behind):
+def test_a_gap_in_an_ancestor_is_reported_whatever_segments_follow_it(cluster, behind):
     """[RDG-20, RDG-22]"""
     front = cluster.split_behind(4, 8, *behind)
     cluster.tell(DeleteSegment(S1))
@@ -434,7 +434,7 @@ def test_a_loss_in_an_ancestor_is_told_whatever_lies_behind_it(cluster, behind):
     assert skipped(cluster.consume(cluster.refresh(front), LEFT)) == [(4, 8)]
 
 
-def test_an_empty_segment_tells_a_loss_to_a_frontend_that_never_learned_the_end(cluster):
+def test_an_empty_segment_reveals_a_skip_to_a_frontend_that_never_learned_the_end(cluster):
     """[RDG-22, RDG-41]"""
     cluster.split_behind(4, 0)
     cluster.tell(DeleteSegment(S0))

@@ -59,7 +59,7 @@ def test_every_statement_that_the_audit_marked_is_listed_once():
 
 
 @pytest.mark.parametrize("statement", STATEMENTS, ids=lambda each: str(each["number"]))
-def test_a_decision_names_what_carries_it(statement):
+def test_each_decision_on_a_statement_cites_existing_rules_and_tests(statement):
     assert statement.keys() - EXISTS.keys() == WORDS
     assert statement["function"] in FUNCTIONS
     assert all(statement[key] for key in (*WORDS, "clauses", "tests", NEEDS[statement["decision"]]))
@@ -71,7 +71,7 @@ def test_a_decision_names_what_carries_it(statement):
     ] == []
 
 
-def test_every_trial_belongs_to_a_statement():
+def test_every_example_test_is_cited_by_a_statement():
     named = {name for each in STATEMENTS for name in each["tests"]}
 
     assert written_in(HERE / "spec" / "test_source_statement_examples.py") <= named

@@ -75,6 +75,6 @@ def test_a_copy_is_frozen():
 
 
 @pytest.mark.parametrize("value", [_Plain(1), _Plain, (1,)])
-def test_what_is_no_field_is_refused(value):
+def test_replacing_an_unknown_field_raises(value):
     with pytest.raises(TypeError):
         replace(value, missing=2)

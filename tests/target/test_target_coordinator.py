@@ -350,7 +350,7 @@ def test_empty_tails_renew_the_reports_only_while_a_moved_copy_waits():
 
 
 @pytest.mark.parametrize("view", [None, topic()], ids=["no-view", "older-view"])
-def test_the_sweep_removes_nothing_for_lack_of_news(view):
+def test_the_sweep_does_not_remove_a_copy_because_metadata_is_missing(view):
     """[TGT-51]"""
     assert acts(informed(view, {B4: report()})) == []
 

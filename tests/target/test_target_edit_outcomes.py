@@ -212,7 +212,7 @@ def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeyp
     assert recorded_rules.edited_files() == ["target/closing.py"]
 
 
-def test_the_runs_near_an_edit_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
+def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
     record_fences(FEWER_FENCES)
     monkeypatch.setattr(near_edit, "ROUND", 4)
     watcher = protocols.TARGET.watcher(rule_edit())
@@ -229,7 +229,7 @@ def test_the_runs_near_an_edit_are_the_same_on_any_number_of_cores(record_fences
     assert any(turns for _, turns in trials)
 
 
-def test_an_arranged_run_blames_the_roles_for_harm_alone():
+def test_a_scripted_run_fails_only_for_harm_and_not_for_costs_or_its_own_errors():
     def expects_too_much(stage):
         stage.produce("a")
         raise KeyError
@@ -243,7 +243,7 @@ def test_an_arranged_run_blames_the_roles_for_harm_alone():
     assert (cut_short.broken, cut_short.was_due) == (frozenset(), True)
 
 
-def test_each_arranged_run_is_played_near_an_edit(record_fences):
+def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences):
     record_fences(FEWER_FENCES)
     near = near_edit.NearEdit(protocols.TARGET.watcher(rule_edit()), 0)
 

@@ -231,7 +231,7 @@ def test_a_batch_whose_segment_has_expired_is_not_sent_again():
     assert working_on(BATCH, topic(HEAD)).gets(View(P, topic(NEXT))) == told(Unavailable())
 
 
-def test_a_closing_levels_the_copies_and_seals_where_a_majority_ends():
+def test_closing_a_head_catches_up_shorter_replicas_and_seals_where_a_majority_ends():
     """[TGT-18, TGT-19]"""
     node = working_on(Roll(ROOT), topic(HEAD))
 
@@ -448,7 +448,7 @@ def test_a_silent_primary_is_given_up_and_avoided():
     assert node.gets(Absent(P, S0)) == opening("b1", ticks=2)
 
 
-def test_patience_begins_anew_with_the_next_head():
+def test_the_timeout_for_a_silent_primary_restarts_with_the_next_head():
     """[TGT-45]"""
     node = working_on(BATCH, topic(HEAD), patience=2)
     view = View(P, topic(sealed(12), NEXT))

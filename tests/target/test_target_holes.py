@@ -337,7 +337,7 @@ def records_on_disks(stage):
 
 
 @pytest.mark.parametrize("hole", SITUATIONS)
-def test_the_situation_of_a_hole_does_no_harm(hole):
+def test_the_target_survives_the_scenario_of_each_known_bug_of_malachi(hole):
     play, settings = SITUATIONS[hole]
     stage = Stage(**settings)
 

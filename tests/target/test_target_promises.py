@@ -226,7 +226,7 @@ def test_a_store_that_is_installed_during_a_run_is_judged_like_any_other():
 
 
 @pytest.mark.parametrize("flaw", ["blank", "dead", "dead spare", "damaged", "short", "retired"])
-def test_a_yes_of_health_before_healing_is_untrue(flaw):
+def test_a_healthy_result_before_healing_is_a_violation(flaw):
     stage = Stage(4)
     stage.produce("a")
     broker, spare = stage.brokers()[-1], spare_of(stage)
@@ -248,7 +248,7 @@ def test_a_yes_of_health_before_healing_is_untrue(flaw):
 
 
 @pytest.mark.parametrize("reason", [Reason.LOST, Reason.RETIRED])
-def test_a_no_of_health_invents_no_loss(reason):
+def test_an_unhealthy_result_that_invents_a_loss_is_a_violation(reason):
     stage = Stage()
     stage.produce("a")
     stage.ask(CheckHealth())
@@ -258,7 +258,7 @@ def test_a_no_of_health_invents_no_loss(reason):
     assert broken_by(stage, invented) == {"an_answer_on_health_is_true"}
 
 
-def test_a_yes_is_broken_by_a_later_head_on_a_disk_that_was_lost_before():
+def test_listing_an_already_lost_disk_after_a_healthy_result_is_a_violation():
     stage = Stage()
     stage.do(LoseDisk("b1"))
     request = stage.begin(CheckHealth())
@@ -270,7 +270,7 @@ def test_a_yes_is_broken_by_a_later_head_on_a_disk_that_was_lost_before():
 
 
 @pytest.mark.parametrize("is_answered", [False, True])
-def test_a_yes_permits_one_loss_from_its_request_on(is_answered):
+def test_a_healthy_result_permits_one_loss_counted_from_its_request(is_answered):
     stage = Stage()
     stage.produce("a")
     request = stage.begin(CheckHealth(), hold=None if is_answered else kind("Inventory"))
@@ -284,7 +284,7 @@ def test_a_yes_permits_one_loss_from_its_request_on(is_answered):
     assert not stage.player.losses.allows("b2")
 
 
-def test_a_permitted_loss_leaves_service_due_even_if_it_takes_a_majority():
+def test_liveness_is_required_after_a_permitted_loss_even_of_a_majority():
     stage = Stage(4)
     stage.produce("a")
     stage.roll()
@@ -301,7 +301,7 @@ def test_a_permitted_loss_leaves_service_due_even_if_it_takes_a_majority():
     stage.serve()
 
 
-def test_health_that_never_says_yes_is_harm():
+def test_a_health_check_that_never_reports_healthy_is_a_violation():
     stage = Stage()
     with edited("health", "or not knows_disks", "or knows_disks"):
         assert broken_in(stage, stage.serve) == {"health_says_yes_once_all_is_healed"}
@@ -347,7 +347,7 @@ def test_a_sweep_without_fresh_reports_removes_a_needed_copy(guard, is_third_sho
         assert broken_in(stage, lambda: stage.tick("c2")) == {"no_needed_copy_is_removed"}
 
 
-def test_the_loss_of_the_last_whole_copy_is_beyond_the_promise_although_it_is_not_listed():
+def test_the_fault_model_forbids_losing_the_last_complete_copy_even_if_unlisted():
     stage, good = move_to_a_lost_spare(is_third_short=True)
 
     assert not stage.player.losses.allows(good)

@@ -73,7 +73,7 @@ def test_a_run_of_revision_1_sends_only_what_that_revision_has(count):
 
 
 @pytest.mark.slow
-def test_some_runs_take_each_disk_by_a_yes_of_health():
+def test_some_runs_lose_a_disk_only_after_a_healthy_result():
     mixes = ((seed, draw_run(seed)[2]) for seed in DEFAULT_SEEDS)
     seeds = (seed for seed, mix in mixes if mix.trusts_health and not mix.is_reckless)
     run = next(it for it in map(play_seed, seeds) if "loss-by-health" in it.player.races.reached)

@@ -250,6 +250,6 @@ def test_a_setting_of_another_name_or_type_is_a_mistake(network, word):
     ("network", "said"),
     [({"brokers": 2}, "`replicas` has to be from 1 to 2"), ({"like": "own"}, "defined earlier")],
 )
-def test_settings_that_cannot_be_are_refused(network, said):
+def test_impossible_scope_settings_are_refused(network, said):
     with pytest.raises(DataFileError, match=said):
         network_table("own", {"own": {"network": network}})

@@ -59,7 +59,7 @@ def head_on_replaced_disks():
 
 @pytest.mark.parametrize("is_healed", [False, True])
 @pytest.mark.parametrize("fault", ["blank", "dead", "damaged"])
-def test_a_second_loss_leaves_service_due_only_after_healing(fault, is_healed):
+def test_liveness_is_required_after_a_second_loss_only_if_the_first_was_healed(fault, is_healed):
     stage = Stage(5)
     stage.produce("a")
     segment = stage.segment().id
@@ -152,7 +152,7 @@ def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
         assert served(head_on_replaced_disks()).broken == UNSERVED
 
 
-def test_no_service_is_due_if_live_brokers_are_retired_before_anybody_suspects_the_dead_ones():
+def test_liveness_is_not_required_if_live_brokers_retire_before_dead_ones_are_suspected():
     stage = Stage(brokers=5)
     for broker in ("b4", "b5"):
         stage.do(Stop(broker, is_final=True))

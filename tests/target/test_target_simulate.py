@@ -174,7 +174,7 @@ def test_a_role_that_misbehaves_is_the_users_error(mistake, said, capsys, monkey
 @pytest.mark.parametrize(
     "arguments", [["simulate", "-v"], ["simulate", "race", "--protocol", "target"]]
 )
-def test_what_does_not_go_together_is_refused(arguments, capsys):
+def test_incompatible_options_of_simulate_are_refused(arguments, capsys):
     assert run(arguments) == Exit.USAGE
     assert capsys.readouterr().err.count("\n") == 1
 

@@ -445,7 +445,7 @@ def test_a_store_corrects_a_vnode_that_knows_another_disk():
     assert on_disk(new).gets(CheckDisk(B1), "v1") == [Send("v1", Formatted(B1, new))]
 
 
-def test_only_the_very_disk_answers_a_probe():
+def test_only_the_probed_disk_answers_present_and_its_replacement_answers_formatted():
     """[TGT-55]"""
     new = Disk("b1", 1)
 

@@ -148,7 +148,7 @@ def test_faults_aim_at_the_brokers_that_a_held_message_names(holding_an_append):
     assert targets == {disk.broker for disk in segment.replicas}
 
 
-def test_a_long_loss_takes_the_retries_too(holding_an_append, monkeypatch):
+def test_a_lasting_message_loss_also_drops_the_retries(holding_an_append, monkeypatch):
     monkeypatch.setattr(reactive_faults, "LONG_LOSS", 1)
     monkeypatch.setattr(holding_an_append.dice, "one_of", lambda options: options[0])
 

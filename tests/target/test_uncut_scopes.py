@@ -252,7 +252,7 @@ def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
     assert report.trace.law.name == "no_record_expires_before_its_time"
 
 
-def test_a_coordinator_that_rounds_do_not_explain_is_undecided():
+def test_a_coordinator_that_does_not_fit_the_round_abstraction_is_undecided():
     def eager(node, event):
         report = message_of(event)
         if isinstance(report, Inventory) and report.disk.broker in node.inventories:
@@ -425,7 +425,7 @@ USES = {
 
 
 @pytest.mark.parametrize("use", USES)
-def test_a_stand_in_refuses_each_use_that_it_cannot_answer_and_remembers_that(use):
+def test_a_placeholder_raises_on_an_unsupported_read_and_sets_its_tripwire(use):
     cache = ReadCache()
     wire = cache.tripwire
     for stand_in in (
@@ -496,7 +496,7 @@ def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
 
 
 @pytest.mark.parametrize("changes", [{}, {"goals": {}}], ids=["listed goal", "implied goal"])
-def test_a_yes_of_health_that_comes_too_early_is_a_counterexample(changes):
+def test_a_premature_healthy_result_is_a_counterexample(changes):
     def hopeful(node, event):
         after, sends = frontend.step(node, event)
         if isinstance(report := message_of(event), Inventory) and sends:
@@ -529,7 +529,7 @@ def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():
 # Generated scopes.
 
 
-def test_any_two_entries_of_a_table_meet_in_a_default_scope():
+def test_pairwise_rows_cover_every_pair_of_values_from_two_columns():
     for sizes in product(range(1, 6), repeat=3):
         columns = [range(size) for size in sizes]
         rows = list(each_pair_once(columns))

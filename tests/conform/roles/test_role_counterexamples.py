@@ -83,7 +83,7 @@ def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path
                 assert MutatedRole(mutants[name], role, revision).fails(play), name
 
 
-def test_a_mutant_that_the_watch_does_not_name_has_the_very_same_run(mutants):
+def test_a_mutant_that_is_not_reported_as_differing_sends_the_same_messages(mutants):
     some = [name for name in mutants if name.startswith("store:replicate:")]
     true = play_seed(2).player.network.sent
 

@@ -69,7 +69,9 @@ def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
     assert run([*RUN, "--only", race, *program("coordinator", wrong)]) == Exit.BROKEN
 
 
-def test_one_whose_sources_take_turns_passes_with_a_note(released, tmp_path, capsys):
+def test_a_coordinator_that_rotates_its_healing_sources_passes_with_a_note(
+    released, tmp_path, capsys
+):
     turns = ("of sources)", "of sources.filter((_, i) => i === this.ticks % sources.length))")
     ticks = ("this.now = now;", "this.now = now; this.ticks = (this.ticks ?? 0) + 1;")
     right = edited(released / "programs/coordinator.js", tmp_path, turns, ticks)

@@ -79,7 +79,7 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
-def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
+def test_exported_calls_diverge_from_their_case_only_at_a_seeded_defect(path: Path) -> None:
     case = load_case(path)
     is_of_the_machine = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
 
@@ -88,7 +88,7 @@ def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
     assert departs_at == (case.breaks.step if is_of_the_machine and case.breaks else None)
 
 
-def test_the_calls_of_a_finding_lead_where_the_finding_leads() -> None:
+def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() -> None:
     """[RNG-43] In the mode raft a frontend believes what was refused."""
     calls = calls_of(export_case(load_case(DATA / "findings" / "F6.toml")))
 
@@ -102,7 +102,7 @@ def test_the_calls_of_a_finding_lead_where_the_finding_leads() -> None:
     assert [effect["request"][0] for effect in refused] == ["register_segment"]
 
 
-def test_keys_fall_in_a_recording_where_they_fall_in_the_world() -> None:
+def test_exported_keys_hash_to_the_same_ranges_as_in_the_model() -> None:
     """[PRD-3] A broker hashes keys, where a world takes them by the number that they spell."""
     exported = export_case(load_case(DATA / "findings" / "F11.toml"))
 
@@ -121,7 +121,7 @@ def test_a_read_of_the_control_plane_is_remembered_until_it_is_installed() -> No
     assert "record_fence" in names[names.index("snapshot") : at]
 
 
-def test_a_window_that_passes_lets_the_time_of_that_frontend_pass() -> None:
+def test_an_exported_fence_timeout_advances_the_clock_of_its_frontend() -> None:
     """[ROL-17] A lost fence is sent again once its window has passed."""
     text = """
         format = "malachi-case/1"
@@ -179,7 +179,7 @@ def test_a_world_without_frontends_has_states_and_no_calls(golden) -> None:
     assert trace_of(exported)["loop"] == trace.loop
 
 
-def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording(golden) -> None:
+def test_a_call_with_two_scripted_answers_of_one_kind_cannot_be_exported(golden) -> None:
     text = (DATA / "calls" / "other-offset-is-adopted.toml").read_text("utf-8")
     twice = "{offset = 7}", '["lost", "lost"]'
 
@@ -205,7 +205,9 @@ def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording(golden) -
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_each_kind_of_value_has_its_expression(value: object, written: object) -> None:
+def test_each_kind_of_value_has_an_encoding_in_the_trace_format(
+    value: object, written: object
+) -> None:
     trace = json.loads(itf_text(trace_in_itf([{"x": value}], [], "a test", "one value")))
 
     validator("itf").validate(trace)
@@ -213,7 +215,7 @@ def test_each_kind_of_value_has_its_expression(value: object, written: object) -
     assert trace["states"][0]["x"] == written
 
 
-def test_what_is_kept_of_a_search_is_a_case_states_and_calls(
+def test_a_counterexample_is_saved_as_a_case_a_state_trace_and_a_recording(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     code = run(["findings", "F6", "--out", str(tmp_path)])
@@ -257,7 +259,7 @@ def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: P
     ],
     ids=["all shortest", "check", "simulate"],
 )
-def test_a_search_keeps_what_breaks_a_law(
+def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
     command: list[str],
     kept: list[str],
     tmp_path: Path,

@@ -368,7 +368,7 @@ SOUND = {
 
 @pytest.mark.parametrize("mode", ["authoritative", "raft"])
 @pytest.mark.parametrize("name", SOUND)
-def test_a_sound_story_breaks_no_law(name: str, mode: str) -> None:
+def test_a_correct_run_violates_no_invariant(name: str, mode: str) -> None:
     steps, brokers = SOUND[name]
 
     result = told(*steps, mode=mode, brokers=brokers)
@@ -416,7 +416,7 @@ def test_a_group_that_resumes_elsewhere_than_it_committed_is_harmed() -> None:
     assert [each.law for each in late.broken] == ["a_group_resumes_where_it_committed"]
 
 
-def test_parts_of_a_reply_and_rows_that_are_not_there_can_be_expected() -> None:
+def test_a_case_can_expect_parts_of_a_reply_and_absent_state_entries() -> None:
     parts = '[steps.reply_at]\n"ok[0][0].value" = {}\n"ok[1]" = [0, 1]'
     nothing = '[steps.state]\n"offsets[t.0]" = {none = true}\n"segments[t.0]" = {none = true}'
     steps = [call("open", 'brokers = ["p"]', nothing, "b"), produce("v")]
@@ -466,7 +466,7 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     "name",
     ["F1", "F6", "F11", "F12", "F14", "F15", "F17", "F19", "F40", "F42", "F46", "F47"],
 )
-def test_a_finding_is_known_by_the_calls_that_lead_to_it(name: str, tmp_path: Path) -> None:
+def test_a_finding_is_recognised_when_its_exported_calls_are_run(name: str, tmp_path: Path) -> None:
     finding = finding_named(name)
     assert finding is not None
     model = finding.build()

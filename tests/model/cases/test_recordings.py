@@ -200,7 +200,7 @@ def places(term: Any, way: tuple = ()) -> list[tuple]:
 
 
 @pytest.mark.slow
-def test_what_the_schema_refuses_never_agrees(tmp_path: Path) -> None:
+def test_a_recording_that_violates_the_schema_never_passes_replay(tmp_path: Path) -> None:
     """Seeded changes of recorded lines: each that breaks the schema is refused or differs."""
     random, refused = Random(7), 0
     for _ in range(150):

@@ -37,7 +37,7 @@ def test_a_known_deviation_is_unexplained_without_the_table(whole: ReplayResult)
     assert sorted((one.file, one.n, one.clause) for one in bare.differences) == known
 
 
-def test_the_table_of_deviations_is_small_and_argued() -> None:
+def test_the_table_of_deviations_is_small_and_gives_reasons() -> None:
     table = known_deviations()
 
     assert len(table.kinds) <= MOST_KINDS

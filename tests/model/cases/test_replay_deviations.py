@@ -162,7 +162,7 @@ def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path
     golden("replay", complaint.reason, calls + 1)
 
 
-def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
+def test_known_deviations_do_not_apply_to_another_implementation(tmp_path: Path) -> None:
     lines = lines_of("066")
     put("implementation", "another broker")(lines[0])
 
@@ -191,7 +191,7 @@ def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
         table_of(kinds_of(rule="so")),
     ],
 )
-def test_a_table_of_another_shape_is_refused(document: str, golden) -> None:
+def test_a_malformed_table_of_deviations_is_refused(document: str, golden) -> None:
     with golden.raises("replay", MalformedError):
         parse_deviations(document.encode())
 

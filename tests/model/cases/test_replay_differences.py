@@ -190,7 +190,7 @@ def test_one_difference_does_not_hide_the_next(tmp_path: Path) -> None:
     assert result.agree == result.calls - 3
 
 
-def test_a_difference_goes_on_from_the_recorded_state(tmp_path: Path) -> None:
+def test_replay_continues_from_the_recorded_state_after_a_difference(tmp_path: Path) -> None:
     lines = lines_of(ROLL)
     for line in lines[4:]:
         if line["frontend"] == "a" and line["state"]["offsets"]:
@@ -201,7 +201,9 @@ def test_a_difference_goes_on_from_the_recorded_state(tmp_path: Path) -> None:
     assert [(one.n, one.first.path) for one in result.differences] == [(3, "state.unrecovered[0]")]
 
 
-def test_an_effect_that_was_not_recorded_is_answered_all_the_same(tmp_path: Path) -> None:
+def test_replay_continues_past_effects_that_the_recording_lacks_and_reports_them(
+    tmp_path: Path,
+) -> None:
     result = replay_paths([changed(tmp_path, ROLL, 3, put("effects", []))])
 
     [call] = result.differences
@@ -211,7 +213,9 @@ def test_an_effect_that_was_not_recorded_is_answered_all_the_same(tmp_path: Path
     ]
 
 
-def test_a_recorded_answer_leads_the_call_even_where_it_is_another_one(tmp_path: Path) -> None:
+def test_replay_follows_the_recorded_answer_to_an_effect_even_if_it_is_unexpected(
+    tmp_path: Path,
+) -> None:
     result = replay_paths(
         [changed(tmp_path, ROLL, 3, put("effects.1.reply", {"error": "timeout"}))]
     )
@@ -221,13 +225,13 @@ def test_a_recorded_answer_leads_the_call_even_where_it_is_another_one(tmp_path:
     assert (reply.path, reply.expected, reply.observed) == ("reply.error", "timeout", MISSING)
 
 
-def test_a_flag_does_not_pass_for_a_number(tmp_path: Path, golden) -> None:
+def test_a_boolean_is_not_accepted_as_a_number(tmp_path: Path, golden) -> None:
     result = replay_paths([changed(tmp_path, ROLL, 3, put("state.segment_seq.0.1", True))])
 
     golden("replay", result.malformed[0].reason, "state.segment_seq")
 
 
-def test_a_difference_reads_as_place_values_and_clause(tmp_path: Path, golden) -> None:
+def test_a_difference_prints_its_location_both_values_and_the_rule(tmp_path: Path, golden) -> None:
     path = changed(tmp_path, ROLL, 3, put("state.offsets.0.1", 7))
 
     text = replay_paths([path]).differences[0].text()
@@ -242,9 +246,7 @@ def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> Non
     assert (result.malformed, result.calls) == ((), len(lines_of(ROLL)) - 1)
 
 
-def test_what_moves_a_terminal_is_escaped_in_a_difference_and_in_a_complaint(
-    tmp_path: Path, golden
-) -> None:
+def test_control_characters_are_escaped_in_differences_and_errors(tmp_path: Path, golden) -> None:
     lines = lines_of(ROLL)
     lines[2] |= {"frontend": "a\n\x1b[2J", "call": "fly\x1b"}
     named = written(tmp_path, lines, "b\nc\x1b")
@@ -302,7 +304,7 @@ def test_rows_in_another_order_are_a_difference_of_the_whole_list() -> None:
     assert found == [Divergence("state.offsets", rows, rows[::-1])]
 
 
-def test_rows_that_stand_twice_are_compared_by_their_places() -> None:
+def test_a_duplicate_row_is_reported_by_its_index() -> None:
     once = listed([["t", 0], 1])
 
     found = list(differences("state.offsets", [*once], [*once, *once]))

@@ -78,7 +78,7 @@ LISTED = {
         ("request_rolls", {"segments": [{**LISTED, "wings": 2}]}),
     ],
 )
-def test_an_argument_of_another_shape_is_refused_though_nothing_hangs_on_it(
+def test_a_malformed_argument_is_refused_even_if_it_is_unused(
     tmp_path: Path, call: str, args: dict[str, Any], golden
 ) -> None:
     lines = appended(lines_of(NUMBER), call, args)
@@ -100,7 +100,7 @@ def test_a_command_to_an_authority_without_vnodes_answers_no_vnode(tmp_path: Pat
     assert replay_paths([written(tmp_path, lines)]).verdict == "agrees"
 
 
-def test_a_broker_that_opens_what_the_reference_refuses_goes_on_with_it(tmp_path: Path) -> None:
+def test_replay_continues_after_an_open_that_only_the_reference_refuses(tmp_path: Path) -> None:
     """[PLC-2] The open differs, and the calls after it are still judged."""
     lines = lines_of(NUMBER)
     put("args.replication_factor", 0)(lines[1])
@@ -123,7 +123,7 @@ def test_a_policy_that_is_no_policy_is_refused(tmp_path: Path) -> None:
     assert replay_paths([written(tmp_path, lines)]).verdict == "agrees"
 
 
-def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has(golden) -> None:
+def test_an_exception_in_the_reference_becomes_a_raise_reply(golden) -> None:
     def broken(_turn: CallContext, _args: object) -> object:
         raise ZeroDivisionError("by nought")
 

@@ -188,7 +188,7 @@ def test_a_line_of_100_mb_is_refused_in_the_memory_of_a_short_one(tmp_path: Path
     assert peak < 8 * LINE_BYTES
 
 
-def test_brackets_in_strings_are_not_depth() -> None:
+def test_brackets_in_strings_do_not_count_towards_the_nesting_limit() -> None:
     term = ["[" * 200, '"' + "[" * 200, ["\\", "]" * 100]]
 
     assert parse_line(json.dumps(term).encode()) == term
@@ -253,7 +253,7 @@ def test_a_pipe_is_not_waited_for(tmp_path: Path, golden) -> None:
     golden("replay", reason)
 
 
-def test_what_cannot_be_read_keeps_nobody_from_judging_the_rest(tmp_path: Path) -> None:
+def test_unreadable_files_do_not_stop_the_replay_of_the_others(tmp_path: Path) -> None:
     bad = with_line(tmp_path, 5, b"?\n")
 
     result = replay_paths([bad, GOOD, tmp_path / "nowhere.jsonl"])
@@ -263,7 +263,7 @@ def test_what_cannot_be_read_keeps_nobody_from_judging_the_rest(tmp_path: Path) 
     assert [complaint.line for complaint in result.malformed] == [5, None]
 
 
-def test_a_difference_weighs_more_than_what_cannot_be_read(tmp_path: Path) -> None:
+def test_a_difference_decides_the_verdict_despite_an_unreadable_file(tmp_path: Path) -> None:
     path = changed(tmp_path, NUMBER, 3, put("reply", "eof"))
 
     result = replay_paths([path, tmp_path / "nowhere.jsonl"])

@@ -82,12 +82,12 @@ def test_a_file_counts_once_by_whatever_name_it_is_reached(tmp_path: Path) -> No
     assert found.files == [path]
 
 
-def test_one_path_is_no_list_of_letters() -> None:
+def test_a_single_path_is_accepted_as_a_string_a_path_or_a_list() -> None:
     assert replay_paths(str(GOOD)) == replay_paths(GOOD) == replay_paths([GOOD])
 
 
 @pytest.mark.parametrize("what", [b"a.jsonl", None, 7, [None], [b"a.jsonl"], ["a", 7]])
-def test_what_is_no_path_is_a_type_error(what: object, golden) -> None:
+def test_an_argument_that_is_not_a_path_raises_a_type_error(what: object, golden) -> None:
     with golden.raises("replay", TypeError):
         replay_paths(what)
 
@@ -151,7 +151,7 @@ def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
     assert result.verdict == "unfinished"
 
 
-def test_a_difference_weighs_more_than_an_interrupt(tmp_path: Path) -> None:
+def test_a_difference_decides_the_verdict_despite_an_interrupt(tmp_path: Path) -> None:
     lines = lines_of("189")
     put("reply", 7)(lines[1])
 

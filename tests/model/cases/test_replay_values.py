@@ -41,7 +41,7 @@ def calls_of(path: Path) -> list[Line]:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("view", [single(), sharded(VNODES)], ids=["one vnode", "two vnodes"])
-def test_a_recorded_state_comes_back_as_it_was_written(view: View) -> None:
+def test_a_recorded_state_round_trips(view: View) -> None:
     running = Frontend(Options(()), view)
     for path in PATHS:
         for call in calls_of(path):
@@ -49,14 +49,14 @@ def test_a_recorded_state_comes_back_as_it_was_written(view: View) -> None:
                 assert STATE.encode(shown.read_frontend(call["state"], running)) == call["state"]
 
 
-def test_a_recorded_store_comes_back_as_it_was_written() -> None:
+def test_a_recorded_store_round_trips() -> None:
     stores = [call["store"] for path in PATHS for call in calls_of(path) if "store" in call]
 
     for store in stores:
         assert STORE.encode(shown.read_logs(store, Map())) == store
 
 
-def test_a_recorded_command_comes_back_as_it_was_written() -> None:
+def test_a_recorded_command_round_trips() -> None:
     requests = [
         effect["request"]
         for path in PATHS
@@ -83,7 +83,7 @@ def test_a_recorded_command_comes_back_as_it_was_written() -> None:
         ["dance", {"with": ["t", 0]}],
     ],
 )
-def test_a_command_that_nobody_recorded_comes_back_too(term: Term) -> None:
+def test_a_command_that_is_in_no_recording_round_trips(term: Term) -> None:
     assert COMMAND.encode(COMMAND.decode(term, "it")) == term
 
 
@@ -104,7 +104,7 @@ def test_a_command_that_nobody_recorded_comes_back_too(term: Term) -> None:
         {"ok": "sealed"},
     ],
 )
-def test_an_answer_to_a_command_comes_back(term: Term) -> None:
+def test_a_reply_to_a_command_round_trips(term: Term) -> None:
     assert recorded_calls.write_reply(recorded_calls.ANSWERS["command"](term, "it")) == term
 
 
@@ -114,7 +114,7 @@ def test_the_two_refusals_named_sealed_are_told_apart() -> None:
     assert recorded_calls.read_refusal(["sealed", 4], "it") == replies.Sealed(Offset(4))
 
 
-def test_what_happens_to_topics_on_their_way_is_not_in_the_format() -> None:
+def test_topic_migration_commands_cannot_be_decoded_from_a_recording() -> None:
     for term in (["extract_topic", "t"], ["insert_topic", "t", {}]):
         with pytest.raises(MalformedError, match="wrong arguments"):
             COMMAND.decode(term, "it")
@@ -127,7 +127,7 @@ def test_the_last_of_two_positions_in_a_range_counts() -> None:
     assert dict(found) == {RANGE: "start"}
 
 
-def test_done_is_no_position_to_commit_or_to_consume_from() -> None:
+def test_the_cursor_done_is_refused_for_commit_and_consume() -> None:
     with pytest.raises(MalformedError, match='it is "done", not a position'):
         codec_for(ConsumeCursor).decode("done", "it")
 

@@ -182,7 +182,7 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
 @pytest.mark.parametrize(
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )
-def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_repairs(finding):
+def test_a_finding_is_excused_by_its_own_bug_and_disappears_with_the_repairs(finding):
     hole = hole_of(finding.name)
     others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
 
@@ -197,7 +197,7 @@ def test_the_run_of_a_finding_is_let_pass_as_its_own_hole_and_is_gone_with_the_r
         assert search(model_with(finding.scope, {}, findings=others)).verdict == "broken"
 
 
-def test_a_breach_that_no_hole_explains_is_news():
+def test_a_violation_that_no_known_bug_explains_is_reported():
     lost = {"append": lambda append, log, records: (log, append(log, records)[1])}
 
     report = search(model_with("open-empty:acts=1", lost, findings=[each.name for each in CAUSES]))

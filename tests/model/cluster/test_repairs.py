@@ -92,7 +92,7 @@ def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
 @pytest.mark.slow
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("start", ["rolled", "split"])
-def test_a_refusal_that_brings_the_winner_is_not_enough(start):
+def test_fetching_the_topic_only_after_a_refusal_is_not_enough(start):
     """[REP-1] The cheaper repair: only a refusal brings the topic."""
 
     def on_refusal(fetch, newest, held, command, reply):
@@ -170,7 +170,7 @@ WRITTEN = ("f1 produces p0", "f2 refreshes")
 THREE = {"brokers": 3, "replicas": 3}
 
 
-def test_a_reply_brings_the_topic_and_no_other():
+def test_a_reply_updates_the_view_of_its_own_topic_only():
     """[REP-1]"""
     run = Played("f2 creates u", "f2 produces a0", "f1 rolls", "f1 produces b0")
 

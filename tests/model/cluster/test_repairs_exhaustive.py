@@ -64,7 +64,7 @@ def test_a_recovery_ends_where_a_majority_holds_whatever_the_silent_replicas_hav
 
 
 @each_size
-def test_enough_fences_meet_every_majority_and_the_documented_rule_needs_one(replicas):
+def test_the_repair_fences_any_set_that_meets_every_majority_and_malachi_needs_a_majority(replicas):
     """[REP-17, HEA-25]"""
     enough = {each for each in subsets(replicas) if repairs.are_enough(each, replicas)}
     documented = {each for each in subsets(replicas) if calling.may_fence((*each,), replicas)}

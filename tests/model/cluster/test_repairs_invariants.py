@@ -349,14 +349,14 @@ def searched(slip):
 
 
 @pytest.mark.parametrize("slip", SLIPS.values(), ids=list(SLIPS))
-def test_a_slip_breaks_the_invariant_of_its_repair_and_the_repair_keeps_it(slip):
+def test_the_invariant_of_a_repair_holds_for_it_and_fails_for_a_faulty_version(slip):
     right = searched(Slip(slip.invariant, slip.script))
 
     assert searched(slip).trace.law.name == slip.invariant.__name__
     assert (right.verdict, right.laws[0].met > 0) == ("holds", True)
 
 
-def test_each_repair_has_an_invariant_and_each_invariant_a_monitor_and_a_slip():
+def test_each_repair_has_an_invariant_a_monitor_and_a_faulty_version():
     invariants = {*OF_REPAIRS.values()}
 
     assert {*map(clause_cited, invariants)} == OWNERS.keys()
@@ -399,7 +399,7 @@ def test_an_invariant_of_a_repair_can_be_left_out_by_name():
     assert search(build_without_laws(build, [slip.invariant.__name__])).verdict == "holds"
 
 
-def test_a_simulated_run_reports_a_slip_as_harm_of_no_hole(monkeypatch):
+def test_a_simulation_does_not_blame_a_faulty_repair_on_a_known_bug(monkeypatch):
     slip = SLIPS["a deleted copy answers eof"]
     monkeypatch.setattr(
         simulator, "add_repairs", lambda *it: with_changes(add_repairs(*it), slip.changes)

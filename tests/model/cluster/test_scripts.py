@@ -85,7 +85,7 @@ def test_a_fault_that_happens_in_one_order_alone_is_no_mistake(built):
     assert built(f"{HEAD}together = {acts}").steps
 
 
-def test_what_may_be_unreliable_is_what_the_acts_ask_for():
+def test_the_unreliable_setting_lists_exactly_the_faults_that_the_code_injects():
     code = "".join(each.read_text("utf-8") for each in Path(settings.__file__).parent.glob("*.py"))
 
     assert {*re.findall(r'injects_fault\("(.+?)"', code)} == {*settings.UNRELIABLE}

@@ -139,7 +139,7 @@ def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
     "name",
     ["roll:callers=today", "open-pair:callers=tomorrow", "open-pair-authoritative:callers=today"],
 )
-def test_callers_that_mean_nothing_are_refused(name, capsys, golden):
+def test_an_invalid_callers_setting_is_refused(name, capsys, golden):
     assert run(["check", name]) == 2
     golden("check", capsys.readouterr().err)
 

@@ -41,7 +41,7 @@ def test_a_default_scope_notices_a_reported_fault(fault, monkeypatch):
     assert trace is not None
 
 
-def test_nine_in_ten_are_noticed_and_seven_by_their_harm():
+def test_90_percent_of_reported_bugs_are_caught_and_70_percent_by_harm_to_clients():
     assert len(NOTICED) >= 0.9 * len(FAULTS) >= 18
     assert sum(each["law"] in HARMS for each in NOTICED) >= 0.7 * len(FAULTS)
     assert all(each["unnoticed"] for each in FAULTS if each not in NOTICED)

@@ -36,7 +36,7 @@ SMALL = 40_000
 @pytest.mark.slow_except(every=7)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("assumption", RESTED_ON, ids=lambda each: each.name)
-def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
+def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -> None:
     trace = search(assumption.build()).trace
 
     assert trace is not None
@@ -51,7 +51,9 @@ def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
     [each for each in HELD_ALL_THE_SAME if (each.states or 0) < SMALL],
     ids=lambda each: each.name,
 )
-def test_no_law_falls_in_a_world_of_the_pinned_size(assumption: Assumption) -> None:
+def test_dropping_an_unneeded_assumption_violates_nothing_at_the_recorded_size(
+    assumption: Assumption,
+) -> None:
     report = search(assumption.build())
 
     assert report.trace is None
@@ -109,7 +111,7 @@ def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     golden("assumptions", line)
 
 
-def test_an_assumption_that_is_worth_something_else_fails(
+def test_an_assumption_whose_counterexample_has_another_length_than_recorded_fails(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     pinned = next(each for each in ASSUMPTIONS if each.name == "A3")

@@ -64,7 +64,7 @@ def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) 
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
-def test_each_step_of_a_finding_rests_on_clauses_or_on_what_is_assumed(finding: Finding) -> None:
+def test_each_step_of_a_finding_cites_a_rule_or_an_assumption(finding: Finding) -> None:
     grounds = finding.grounds()
 
     assert len(grounds) == finding.steps
@@ -108,7 +108,7 @@ def problems_of(finding: Finding) -> tuple[str, ...]:
     return closed.problems
 
 
-def test_a_law_that_is_declared_to_fall_and_holds_is_a_problem(golden) -> None:
+def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golden) -> None:
     finding = small("F29")
     held = StillFails("only_a_sealed_segment_is_removed", "a test")
 
@@ -142,14 +142,16 @@ def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
     assert any(each.startswith("it breaks a_refresh_empties_the_journal") for each in problems)
 
 
-def test_a_remedy_of_another_size_is_a_problem(golden) -> None:
+def test_a_fix_is_reported_if_its_state_count_differs_from_the_record(golden) -> None:
     (problem,) = problems_of(with_remedy(small("F25"), states=remedy_of(small("F25")).states + 1))
 
     golden("findings", problem)
 
 
 @pytest.mark.slow
-def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_remedies_option_checks_fixes_and_reports_them_as_json(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     code = run(["findings", "F26", "--remedies", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
@@ -162,7 +164,7 @@ def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.slow_except(every=2)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
-def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
+def test_a_suspected_area_names_existing_findings_assumptions_and_exhaustive_scopes(
     place: SuspectedArea,
 ) -> None:
     sizes = {scope.name: scope.size for scope in SCOPES}
@@ -182,7 +184,7 @@ def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
             assert sizes[each.scope] is not None
 
 
-def test_every_finding_belongs_to_a_place_or_to_none_that_was_named_before() -> None:
+def test_only_the_listed_findings_are_outside_all_suspected_areas() -> None:
     placed = {name for place in PLACES for name in place.findings}
 
     others = {finding.name for finding in REMEDIED} - placed
@@ -194,7 +196,9 @@ def test_every_finding_belongs_to_a_place_or_to_none_that_was_named_before() -> 
     }
 
 
-def test_the_account_of_places_is_told(capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_the_places_option_prints_the_suspected_areas(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code = run(["findings", "--places"])
 
     said = capsys.readouterr().out
@@ -203,7 +207,9 @@ def test_the_account_of_places_is_told(capsys: pytest.CaptureFixture[str], golde
     golden("findings", place)
 
 
-def test_the_account_of_places_keeps_to_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_json_of_the_suspected_areas_matches_its_schema(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     code = run(["findings", "--places", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
@@ -266,7 +272,9 @@ def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes
         ),
     ],
 )
-def test_a_world_of_a_finding_breaks_no_other_law_before(scope: str, law: str, steps: int) -> None:
+def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
+    scope: str, law: str, steps: int
+) -> None:
     world = scope_named(scope)
     assert world is not None
 

@@ -28,14 +28,14 @@ def test_every_finding_has_one_line_in_causes_toml():
     [each for each in CAUSES if each.likelihood != "not in production"],
     ids=lambda cause: cause.name,
 )
-def test_a_cause_that_is_told_of_production_shows_in_its_mode(cause):
+def test_a_bug_that_is_claimed_for_production_occurs_in_raft_mode(cause):
     first = finding_named(next(iter(cause.variants)))
     model = model_with(first.scope, {}, tempting=first.law, is_raft=True)
 
     assert len(search(judged_by(model, {first.law})).trace.moves) <= first.steps
 
 
-def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up():
+def test_a_finding_that_drops_an_assumption_violates_the_invariant_of_that_assumption():
     assert [
         name for name, each in assumed_findings().items() if finding_named(name).law != each.law
     ] == []

@@ -86,7 +86,7 @@ def test_a_step_that_declares_events_and_carries_none_is_an_error_of_the_model()
         search(replace(model, steps=steps))
 
 
-def test_every_word_of_after_has_a_trigger_or_needs_none():
+def test_every_precondition_event_has_a_trigger_or_is_listed_as_needing_none():
     without = {
         "any change",
         "an answer to a client",

@@ -77,7 +77,7 @@ def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
     assert report.is_all
 
 
-def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(golden) -> None:
+def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(golden) -> None:
     """A premise that is too narrow would let a law pass for idle."""
     law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
     step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
@@ -89,7 +89,7 @@ def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(
 
 
 @pytest.mark.slow
-def test_every_law_says_when_it_speaks() -> None:
+def test_every_invariant_declares_a_precondition() -> None:
     """In words and as a function; a law that says nothing cannot be bound to a world."""
     with pytest.raises(AssertionError, match="does not say when it speaks"):
         premise_of(lambda: True)
@@ -102,7 +102,7 @@ def test_every_law_says_when_it_speaks() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_listed_as_idle_judges_that_world() -> None:
+def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() -> None:
     """Each pair of a scope and a law, so that no reason outlives what it explains."""
     laws = {scope.name: {law.name for law in all_checks(scope.build())} for scope in SCOPES}
 
@@ -114,7 +114,7 @@ def test_what_is_listed_as_idle_judges_that_world() -> None:
 @pytest.mark.parametrize(
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
-def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -> None:
+def test_the_vacuous_invariants_of_a_scope_are_exactly_those_listed(name: str, golden) -> None:
     """`malachi-model check` holds the larger default worlds to the same."""
     scope = scope_named(name)
     assert scope is not None
@@ -127,7 +127,7 @@ def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -
     golden("check", list(invariant_lines(scope, report)), why_vacuous(name, idle[0]))
 
 
-def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
+def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> None:
     """So does one that is listed as idle and speaks."""
     scope = scope_named("overlap-raft")
     assert scope is not None
@@ -143,7 +143,7 @@ def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
     golden("check", recorded_mismatch(scope, woken) or "", idle.name)
 
 
-def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) -> None:
+def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
     """What is printed says that there are so many at least."""
     scope = SCOPES[0]
     law = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
@@ -155,7 +155,7 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) ->
 
 
 @pytest.mark.slow
-def test_every_law_speaks_in_some_default_world() -> None:
+def test_every_invariant_applies_in_some_default_scope() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
     checked = ((scope, law.name) for scope in COUNTED for law in all_checks(scope.build()))
     laws = {law for scope, law in checked if is_claimed(scope, law)}
@@ -166,7 +166,7 @@ def test_every_law_speaks_in_some_default_world() -> None:
 @pytest.mark.slow_except(every=12)
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
-def test_a_law_that_is_negated_falls_at_once(negated: NegatedInvariant) -> None:
+def test_a_negated_invariant_is_violated(negated: NegatedInvariant) -> None:
     """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
     report = negated.search()
 
@@ -176,7 +176,7 @@ def test_a_law_that_is_negated_falls_at_once(negated: NegatedInvariant) -> None:
 
 
 @pytest.mark.slow
-def test_the_command_turns_the_laws_round_that_are_named(
+def test_the_negated_option_negates_the_named_invariants(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """In text and in JSON."""
@@ -197,7 +197,7 @@ def test_the_command_turns_the_laws_round_that_are_named(
         ["--strength"],
     ],
 )
-def test_the_command_turns_round_what_is_a_law_and_nothing_beside(
+def test_the_negated_option_refuses_invalid_arguments(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """One clear line, and exit 2."""
@@ -205,7 +205,7 @@ def test_the_command_turns_round_what_is_a_law_and_nothing_beside(
     golden("defects", capsys.readouterr().err)
 
 
-def test_an_explanation_says_when_a_law_speaks_and_where_it_is_idle() -> None:
+def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> None:
     """In the words that stand beside it, and those of the list."""
     found, always = (
         explanation_of("an_owed_roll_is_kept"),
@@ -267,7 +267,7 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
 
 
 @pytest.mark.slow
-def test_a_law_that_says_no_more_than_yes_does_not_speak() -> None:
+def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
     """The guards in a law and the premise above it are one and the same."""
     models = [scope_named(name) for name in ("moves", "healing", "settling")]
     built = [scope.build() for scope in models if scope is not None]
@@ -279,7 +279,7 @@ def test_a_law_that_says_no_more_than_yes_does_not_speak() -> None:
 
 
 @pytest.mark.slow
-def test_a_guard_of_any_law_lets_hold_only_what_its_premise_leaves_out() -> None:
+def test_in_the_examples_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
     """[RDG-21] Also of the laws that the proof alone asks: on the cases made by hand for each."""
     guarded = {name for name, _ in silent_returns()} & set(premises())
 

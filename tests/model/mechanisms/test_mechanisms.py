@@ -182,7 +182,7 @@ def test_a_lost_fence_is_sent_again_only_after_its_window() -> None:
     ]
 
 
-def test_no_more_goes_wrong_than_the_bounds_allow() -> None:
+def test_no_fault_happens_once_the_fault_budget_is_used() -> None:
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1.1 is lost")
     walk.take("f2.1 opens a segment", "f2 fences s0")
@@ -283,7 +283,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
 
 
 @pytest.mark.slow
-def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> None:
+def test_the_search_counts_the_same_as_a_textbook_search() -> None:
     model = build_model("small", World())
 
     report, counted = search(model), textbook.search(model)
@@ -304,14 +304,14 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> No
         ("faults:refreshes=1+0,rollat=2", World(faults=2, refreshes=(1, 0), roll_at=2)),
     ],
 )
-def test_another_size_of_a_world_has_a_name(name: str, bounds: World) -> None:
+def test_a_scope_name_can_encode_other_bounds(name: str, bounds: World) -> None:
     assert settings_named(name) == bounds
 
 
 @pytest.mark.parametrize(
     "name", ["rol", "roll:", "roll:faults", "roll:faults=x", "roll:segments=0", "roll:batches=1"]
 )
-def test_a_name_that_names_no_world_finds_none(name: str) -> None:
+def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
 
 

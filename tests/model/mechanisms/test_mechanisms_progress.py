@@ -47,7 +47,7 @@ def test_two_frontends_settle_the_rolls_they_owe() -> None:
 
 
 @pytest.mark.parametrize("rule", sorted(FAIR["owed rolls"]))
-def test_a_roll_stays_owed_where_one_kind_of_step_may_be_put_off(rule: str) -> None:
+def test_a_roll_can_stay_pending_if_any_fairness_assumption_is_dropped(rule: str) -> None:
     """[ROL-38, P1] Each fairness is needed: without it a run rests or goes round and owes."""
     model = settling()
 
@@ -92,7 +92,7 @@ def test_a_frontend_that_is_behind_catches_up_in_the_end() -> None:
         ("hear", {HEARS}),
     ],
 )
-def test_a_frontend_stays_behind_where_one_kind_of_step_may_be_put_off(
+def test_a_frontend_can_stay_stale_if_any_fairness_assumption_is_dropped(
     rule: str, stays: set[str]
 ) -> None:
     """[RFR-30, RFR-32, P3, P6] Each fairness is needed; before a recovery no read begins."""
@@ -111,7 +111,7 @@ def test_a_frontend_stays_behind_where_one_kind_of_step_may_be_put_off(
     ],
     ids=["D04", "D32", "silent"],
 )
-def test_a_frontend_stays_behind_that_drops_or_learns_nothing(
+def test_a_frontend_that_keeps_stale_state_or_ignores_updates_never_catches_up(
     rules: Rules, stays: set[str]
 ) -> None:
     """[RFR-30, RFR-32, P3, P6, D04, D32] Each goal is broken by a change that breaks no other."""
@@ -126,7 +126,7 @@ def test_a_held_batch_is_answered_in_the_end() -> None:
 
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
-def test_a_batch_stays_held_where_one_kind_of_step_may_be_put_off(rule: str) -> None:
+def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) -> None:
     """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""
     small = World(batches=((1,), ()), faults=1, settles="held batches")
     model = model_named("holding") if rule == "plan" else build_model("small", small)

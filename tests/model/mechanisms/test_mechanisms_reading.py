@@ -155,7 +155,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
         read(Left(keys=(0,)), troubles=Troubles(failures=1, restarts=1, mutes=1)),
     ],
 )
-def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
+def test_the_search_counts_the_same_as_a_textbook_search(bounds: World) -> None:
     model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
@@ -169,11 +169,11 @@ def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds:
 
 
 @pytest.mark.parametrize("name", ["rea", "read:", "read:keys", "read:bits=2", "read-empty:x"])
-def test_a_name_that_names_no_world_finds_none(name: str) -> None:
+def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
 
 
-def test_another_size_of_a_world_has_a_name() -> None:
+def test_a_scope_name_can_encode_other_bounds() -> None:
     bounds = settings_named("read:keys=2,rolls=0,spares=1,expiries=2,failures=0,restarts=1")
 
     assert bounds == read(

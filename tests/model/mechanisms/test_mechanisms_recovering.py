@@ -111,7 +111,7 @@ def test_a_segment_expires_with_its_copies_and_what_was_acknowledged_in_it() -> 
     assert walk.parts["f1.1"] == Expired(Offset(0), Offset(0))
 
 
-def test_something_that_remembers_keeps_the_newest_segment() -> None:
+def test_the_newest_segment_cannot_expire_in_the_scope_that_preserves_it() -> None:
     walk = Run(model_of_scope("expire-remembered"))
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered", *SEAL_S0)
 
@@ -129,7 +129,7 @@ def test_a_state_is_shown_in_words() -> None:
 
 
 @pytest.mark.slow
-def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_nothing() -> None:
+def test_the_search_with_restarts_counts_the_same_as_a_textbook_search() -> None:
     shared = World(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
     model = build_model("small", replace(shared, restarts={"f2": 1}))
 
@@ -147,12 +147,12 @@ def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_not
 @pytest.mark.parametrize(
     "scope", [each for each in SCOPES if each.needs], ids=lambda scope: scope.name
 )
-def test_a_scope_says_what_needs_its_bounds(scope: Scope) -> None:
+def test_a_scope_gives_reasons_only_for_bounds_that_it_has(scope: Scope) -> None:
     assert set(scope.needs) <= set(scope.build().bounds)
 
 
 @pytest.mark.parametrize(
     "name", ["recove", "recover-rft", "recover:", "recover:restarts=1+1", "recover:batches=1"]
 )
-def test_a_name_that_names_no_world_of_restarts_finds_none(name: str) -> None:
+def test_an_invalid_name_of_a_restart_scope_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None

@@ -70,7 +70,7 @@ def test_a_failover_seals_what_a_majority_answers_and_moves_the_head() -> None:
     assert walk.shown()["control plane leads to"] == "s0: b1 b3 b2"
 
 
-def test_a_broker_comes_back_with_its_records_and_its_latch() -> None:
+def test_a_restarted_broker_keeps_its_records_and_its_fence() -> None:
     """[ROL-34] What was closed stays closed."""
     walk = Run("failover")
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1 fences s0", "f1/s0 closes b3.s0")
@@ -194,7 +194,7 @@ def test_a_broken_failover_leaves_a_range_that_nobody_looks_at() -> None:
     ]
 
 
-def test_a_consumer_is_given_what_stands_at_the_primary_alone() -> None:
+def test_a_consumer_can_read_records_that_only_the_primary_has() -> None:
     """[RDG-37] Not where only what a majority holds is served."""
     short = ("f1.1 opens a segment", "f1.1 reaches s0 short")
     today, served = Run("readers"), Run("served")
@@ -206,7 +206,7 @@ def test_a_consumer_is_given_what_stands_at_the_primary_alone() -> None:
 
 
 @pytest.mark.slow
-def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
+def test_the_search_with_replicas_counts_the_same_as_a_textbook_search() -> None:
     bounds = World(
         batches=((1,), ()),
         segments=1,
@@ -227,7 +227,7 @@ def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
 
 
 @pytest.mark.slow
-def test_a_range_that_is_judged_on_its_end_is_writable_or_healed() -> None:
+def test_a_range_eventually_takes_writes_and_settles_its_rolls_after_faults_stop() -> None:
     """[HEA-15, RFR-15, P2, P10] Inevitably, once faults stop."""
     reports = [search(model_named(name)) for name in ("quiet", "sweep")]
 
@@ -237,7 +237,7 @@ def test_a_range_that_is_judged_on_its_end_is_writable_or_healed() -> None:
     assert "an_unanswered_roll_of_f2_is_settled_at_last" in judged_in_the_end
 
 
-def test_another_size_of_a_world_has_a_name() -> None:
+def test_a_scope_name_can_encode_other_bounds() -> None:
     bounds = settings_named("failover:batches=2+0,segments=2,faults=0")
 
     assert bounds is not None
@@ -245,7 +245,7 @@ def test_another_size_of_a_world_has_a_name() -> None:
     assert (bounds.segments, bounds.faults) == (2, 0)
 
 
-def test_a_name_may_add_a_fault_or_a_duty() -> None:
+def test_a_scope_name_can_add_a_fault_or_a_coordinator_task() -> None:
     bounds = settings_named("quiet:breaks=1,cuts=1,late=1")
 
     assert bounds is not None
@@ -265,5 +265,5 @@ def test_a_name_may_add_a_fault_or_a_duty() -> None:
         "failover:segments=0",
     ],
 )
-def test_a_name_that_names_no_world_finds_none(name: str) -> None:
+def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None

@@ -144,7 +144,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
         replace(LOST, batches=(("0",), ())),
     ],
 )
-def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
+def test_the_search_counts_the_same_as_a_textbook_search(bounds: World) -> None:
     model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
@@ -190,11 +190,11 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["spl", "split:", "split:tries", "split:tries=0", "merge:bits=2"])
-def test_a_name_that_names_no_world_finds_none(name: str) -> None:
+def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
 
 
-def test_another_size_of_a_world_has_a_name() -> None:
+def test_a_scope_name_can_encode_other_bounds() -> None:
     bounds = settings_named("split:faults=2,tries=3,segments=1,refreshes=0+1")
 
     assert bounds == replace(LOST, is_healed=False, faults=2, tries=3, segments=1)

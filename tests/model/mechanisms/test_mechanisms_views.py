@@ -165,7 +165,7 @@ def test_a_call_is_made_once() -> None:
 
 
 @pytest.mark.slow
-def test_the_search_of_a_world_of_views_agrees_with_a_loop_that_remembers_nothing() -> None:
+def test_the_search_with_views_counts_the_same_as_a_textbook_search() -> None:
     bounds = commanded(
         orders=((Create(), Open(OTHER)), (Open(),)),
         refreshes=(1, 0),
@@ -185,14 +185,14 @@ def test_the_search_of_a_world_of_views_agrees_with_a_loop_that_remembers_nothin
 
 
 @pytest.mark.parametrize("scope", QUICK, ids=lambda scope: scope.name)
-def test_a_scope_says_what_needs_its_bounds(scope: Scope) -> None:
+def test_a_scope_gives_reasons_only_for_bounds_that_it_has(scope: Scope) -> None:
     assert set(scope.needs) <= set(scope.build().bounds)
 
 
 @pytest.mark.parametrize(
     "name", ["journa", "journal:", "journal:atonce=0", "journal:refreshes=1", "journal:x=1"]
 )
-def test_a_name_that_names_no_world_of_views_finds_none(name: str) -> None:
+def test_an_invalid_name_of_a_view_scope_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
 
 

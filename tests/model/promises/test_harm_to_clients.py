@@ -59,7 +59,7 @@ def searched_with_labels(scope):
 
 
 @pytest.mark.slow
-def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant_speaks():
+def test_the_client_scopes_hold_and_exercise_each_fault_and_each_invariant():
     speaking = set()
     for scope in CLIENT_SCOPES:
         report, labels = searched_with_labels(scope)

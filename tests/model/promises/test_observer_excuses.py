@@ -100,7 +100,7 @@ def test_a_lost_or_hidden_record_shows_while_an_excuse_lasts(cause):
 
 
 @pytest.mark.parametrize("cause", PASSING)
-def test_a_passing_excuse_covers_no_later_request(cause):
+def test_a_transient_fault_does_not_excuse_the_failure_of_a_later_request(cause):
     acts = "f2 rolls", PASSING[cause], "f2 produces z0"
 
     assert broken({}, *acts) is None
@@ -211,7 +211,7 @@ def test_another_condition_is_checked_while_an_excuse_applies(excuse):
 
 
 @each_excuse
-def test_every_excuse_ends_when_service_is_due(excuse):
+def test_no_failure_is_excused_once_liveness_is_required(excuse):
     begin, _, probe, changes, invariant = TRIALS[excuse]
 
     assert broken(changes, *begin, "service is due", probe) == invariant

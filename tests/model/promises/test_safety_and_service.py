@@ -302,7 +302,7 @@ def test_only_a_copy_from_the_start_to_the_edge_is_whole():
     assert calling.whole_copies(healing, copies) == ("b2", "b3")
 
 
-def test_a_tail_passes_a_latch_but_not_what_a_recovery_hears():
+def test_a_tail_extends_a_fenced_copy_without_raising_its_confirmed_end():
     """[REP-20]"""
     fenced, deleted = store.fence(log(1, 1))[0], repairs.remove_but_keep_the_latch(log(1, 1))
 

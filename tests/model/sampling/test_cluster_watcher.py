@@ -64,7 +64,9 @@ def test_each_step_on_a_copy_of_the_rules_leads_to_the_state_of_the_real_run(ref
     assert faults
 
 
-def test_a_refactoring_has_places_and_no_difference_and_a_turn_is_repeatable(refactoring):
+def test_a_refactoring_is_exercised_without_a_difference_and_a_varied_run_is_repeatable(
+    refactoring,
+):
     watcher = REPAIRED.watcher(refactoring)
     seed, seen = first_seen(watcher, lambda it: it.places)
     place = seen.places[0]
@@ -128,7 +130,7 @@ def test_a_run_with_another_end_plays_again_as_a_script(seed):
     assert (again.parts, again.unmet, again.broken) == (player.parts, {}, frozenset())
 
 
-def test_drawn_positions_rise_and_some_gain_a_digit():
+def test_random_positions_increase_and_some_cross_from_9_to_10():
     pairs = [pair for seed in range(5) for pair in pairwise(draw_positions(Dice(seed)))]
 
     assert all(one < following for one, following in pairs)

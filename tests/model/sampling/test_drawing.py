@@ -248,7 +248,7 @@ def test_vnodes_join_anywhere_and_the_records_stay():
     assert not player.broken
 
 
-def test_the_edge_of_an_own_seal_beside_a_mute_primary_is_the_known_stale_end():
+def test_an_early_end_after_a_frontends_own_seal_and_a_silent_primary_is_the_stale_end_bug():
     lines = ("f2 produces a0", "f2 rolls at once", "f1 refreshes at once", "f1 produces b0 at once")
     lines += ("f2 refreshes at once, but the primary of r0 is mute",)
     player = played(*lines, "the consumer reads through f2")

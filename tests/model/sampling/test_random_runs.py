@@ -80,7 +80,7 @@ def test_a_seed_gives_the_same_run_whatever_the_hashes():
 @pytest.mark.slow
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("repair", ["fetch-topic", "pass-closed", "keep-edge", "new-range-ids"])
-def test_without_a_repair_they_soon_break_a_promise(repair):
+def test_random_runs_soon_find_a_violation_when_one_repair_is_left_out(repair):
     """`python -m bench.random_runs` does this for every repair."""
     runs = zip(range(400), runs_without(repair, 0), strict=False)
 
@@ -107,7 +107,7 @@ def test_a_step_is_read_as_it_is_written():
         assert parse_step(str(step)) == step
 
 
-def test_a_numbered_fault_hits_the_later_chance():
+def test_a_fault_numbered_2_hits_the_second_matching_message():
     steps = ["1: f1 splits r0 at once", "2: f1 produces a0 b3 and waits, but the batch is lost (2)"]
 
     player = ClusterSampler(ALL).new_player(1, Script())
@@ -216,7 +216,7 @@ FOUND = {
 
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("name", FOUND)
-def test_a_run_that_was_blamed_wrongly_holds(name):
+def test_runs_that_were_once_false_alarms_pass(name):
     steps, cluster = FOUND[name]
 
     report = searched(steps.split("; "), **cluster)
@@ -392,7 +392,7 @@ def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens
     assert searched((*steps, "7: b1 stops"), brokers=4, replicas=4).verdict == "holds"
 
 
-def test_bytes_that_were_sent_to_a_refused_segment_roll_its_namesake_early():
+def test_bytes_sent_to_a_refused_segment_roll_the_next_one_with_its_id_early():
     steps = ("1: f1 produces aaa2 at once", "2: b1 stops", "3: f2 rolls at once")
     steps += ("4: f2 produces baa0 at once", "5: f2 produces caa0 at once")
 

@@ -41,7 +41,7 @@ NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
-def test_every_bound_of_a_scope_is_felt_somewhere_or_is_what_the_world_is_made_of(
+def test_every_bound_of_a_scope_is_monitored_or_is_structural(
     scope: Scope,
 ) -> None:
     model = scope.build()
@@ -75,7 +75,7 @@ def judged_by(model) -> set[str]:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
-def test_beside_each_bound_stands_what_needs_it_so_large(scope: Scope) -> None:
+def test_each_bound_names_what_requires_its_size(scope: Scope) -> None:
     """A named defect or finding, or a law, goal or rule of the world that would be idle."""
     model = scope.build()
     bounds, known = model.bounds, judged_by(model) | KNOWN
@@ -134,7 +134,7 @@ OF_THE_SAME_STEPS = {
 @pytest.mark.slow_except(every=35)
 @pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("name", SMALLER)
-def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(name: str) -> None:
+def test_a_smaller_scope_has_the_same_counts_in_a_textbook_search(name: str) -> None:
     scope = scope_named(name)
     assert scope is not None
     model = scope.build()
@@ -148,7 +148,7 @@ def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(nam
     )
 
 
-def test_every_world_has_a_smaller_size_that_is_counted() -> None:
+def test_every_scope_has_a_smaller_version_that_is_cross_checked() -> None:
     counted = {base_of(name) for name in SMALLER}
 
     bases = {base_of(scope.name) for scope in SEARCHED}
@@ -181,7 +181,7 @@ FEW = 3_000
     ],
     ids=lambda scope: scope.name,
 )
-def test_each_bound_of_a_counted_scope_was_made_one_larger_by_itself(scope: Scope) -> None:
+def test_each_bound_of_a_counted_scope_has_been_tried_one_larger(scope: Scope) -> None:
     model = scope.build()
     limited = {limit.bound for limit in model.limits} - UNDER_WAY
     felt = {name for name in limited if not NOTHING.fullmatch(model.bounds[name])}
@@ -197,7 +197,7 @@ def test_each_bound_of_a_counted_scope_was_made_one_larger_by_itself(scope: Scop
     assert changed == {bound: {bound} for bound in changed}
 
 
-def test_what_broke_a_step_beyond_a_bound_is_a_finding() -> None:
+def test_each_violation_found_by_raising_a_bound_is_a_known_finding() -> None:
     assert {each.ended for each in BEYOND} <= KNOWN | {OPEN, ""}
 
 
@@ -206,7 +206,7 @@ def test_what_broke_a_step_beyond_a_bound_is_a_finding() -> None:
 @pytest.mark.parametrize(
     "beyond", [each for each in BEYOND if each.states < FEW], ids=lambda each: each.name
 )
-def test_a_small_step_beyond_a_bound_is_counted_again(beyond: Beyond) -> None:
+def test_a_small_scope_with_one_bound_raised_has_its_recorded_result(beyond: Beyond) -> None:
     scope = scope_named(beyond.name)
     assert scope is not None
 

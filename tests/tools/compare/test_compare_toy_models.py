@@ -56,7 +56,7 @@ def simple_runs(edges, run=(), at=0):
 
 
 @pytest.mark.slow
-def test_partings_are_those_of_the_sets_of_runs():
+def test_reported_differences_match_a_brute_force_comparison_of_runs():
     chance, seen = random.Random(1), set()
     every = [(at, name, to) for at in range(6) for name in "abc" for to in range(6)]
     for _ in range(300):
@@ -99,7 +99,7 @@ def test_guards_labels_and_exceptions_are_compared():
     assert parted(FLIP, flipping(lambda x: [Outcome("flips", (1 // (1 - x),))])) == {"raises": 1}
 
 
-def test_a_law_that_holds_in_one_version_alone_is_a_parting():
+def test_an_invariant_that_holds_in_only_one_version_is_a_difference():
     states = [Law("low", "", "", ("bit",), most.__ge__) for most in (1, 0)]
     asks = (lambda *_: True, lambda _, before, after: before["bit"] < after["bit"])
     steps = [StepLaw("up", "", "", frozenset(), each) for each in asks]
@@ -172,7 +172,7 @@ def folders(tmp_path, was, now, path="reference/toy.py"):
         ("by=1", "by=1, more=0", ["declaration"]),
     ],
 )
-def test_a_change_that_the_runs_do_not_settle_is_a_gap(tmp_path, was, now, subjects):
+def test_a_change_that_the_runs_do_not_cover_is_reported_as_a_gap(tmp_path, was, now, subjects):
     with folders(tmp_path, was, now) as pair:
         assert [each.module("reference.toy").rule(1, 1) for each in pair] == [2, 2]
 
@@ -183,7 +183,7 @@ def test_a_change_that_the_runs_do_not_settle_is_a_gap(tmp_path, was, now, subje
 
 
 @pytest.mark.parametrize(("path", "subject"), [("laws/toy", "law"), ("freedoms", "suite")])
-def test_a_change_of_what_judges_is_always_a_gap(tmp_path, path, subject):
+def test_a_change_to_the_spec_is_always_reported_as_a_gap(tmp_path, path, subject):
     with folders(tmp_path, "n + by", "by + n", f"spec/{path}.py") as pair:
         (gap,) = pair.sources.gaps(range(99), pair.new.has_imported)
 
@@ -261,7 +261,7 @@ def difference(kind, text="x"):
         (["added"], [ScenarioVerdicts("s", "new", "fail/reply", "pass")], "neither"),
     ],
 )
-def test_the_direction_follows_from_runs_and_verdicts(kinds, verdicts, direction):
+def test_the_direction_of_a_change_follows_from_runs_and_verdicts(kinds, verdicts, direction):
     assert Comparison([*map(difference, kinds)], verdicts).direction == direction
 
 

@@ -54,7 +54,7 @@ def trace_of(model: Model) -> Trace:
     return trace
 
 
-def test_a_defect_is_told_from_its_clause_to_its_diagram(
+def test_the_explanation_of_a_defect_includes_its_rule_and_its_diagram(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     said = explained("seal-keeps-max", "text", capsys)
@@ -75,7 +75,7 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
         assert words in said or words in " ".join(said.split())
 
 
-def test_a_law_is_told_by_the_shortest_change_that_breaks_it(
+def test_an_invariant_is_explained_by_the_defect_that_violates_it_soonest(
     capsys: pytest.CaptureFixture[str],
     golden,
 ) -> None:
@@ -85,7 +85,9 @@ def test_a_law_is_told_by_the_shortest_change_that_breaks_it(
     assert "spec/laws/refreshing.py:" in said
 
 
-def test_a_finding_is_told_with_what_permits_it(capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_the_explanation_of_a_finding_says_what_permits_it(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     said = explained("F6", "text", capsys)
 
     assert "malachi-model findings F6" in said
@@ -174,7 +176,7 @@ def test_a_clause_that_one_law_is_about_is_explained_by_it(
     )
 
 
-def test_a_law_is_told_with_whether_it_is_proved() -> None:
+def test_the_explanation_of_an_invariant_says_whether_it_is_proved() -> None:
     facts = {
         name: dict(found.facts)
         for name in ("a_requested_roll_is_owed", "what_the_membership_says_is_taken_over")
@@ -215,7 +217,7 @@ def test_every_law_that_is_proved_can_be_explained() -> None:
     assert [name for name in invariant_names() if explanation_of(name) is None] == []
 
 
-def test_a_goal_of_progress_is_told_with_where_it_stands() -> None:
+def test_the_explanation_of_a_progress_goal_has_its_source_location() -> None:
     """[ROL-39] A goal of progress stands beside its worlds, and not in spec/laws."""
     explanation = explanation_of("F36")
 
@@ -227,7 +229,7 @@ def test_a_goal_of_progress_is_told_with_where_it_stands() -> None:
 
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
-def test_the_change_of_every_defect_is_found_where_it_stands(defect: Defect) -> None:
+def test_the_source_location_of_every_defect_is_correct(defect: Defect) -> None:
     places = list(replacement_places(defect))
 
     assert places
@@ -236,7 +238,7 @@ def test_the_change_of_every_defect_is_found_where_it_stands(defect: Defect) -> 
         assert f"{place.function}" in line
 
 
-def test_a_clause_is_kept_where_it_is_cited() -> None:
+def test_the_implementer_of_a_rule_is_the_function_that_cites_it() -> None:
     """[ROL-6] The code that a reader is sent to."""
     (place,) = implementers("ROL-6")
 
@@ -246,12 +248,12 @@ def test_a_clause_is_kept_where_it_is_cited() -> None:
     assert place_of_invariant("no_such_law") is None
 
 
-def test_what_the_reference_leaves_to_its_callers_is_kept_by_them() -> None:
+def test_a_rule_for_callers_is_implemented_in_the_calling_module() -> None:
     """[PRD-18] Nothing is done with a batch that failed."""
     assert [place.file for place in implementers("PRD-18")] == ["reference/calling.py"]
 
 
-def test_a_world_without_participants_takes_all_steps_itself() -> None:
+def test_a_model_without_participants_is_drawn_as_a_single_lane() -> None:
     model = diners()
     scene = diagram_of_trace(model, trace_of(model))
 
@@ -259,7 +261,7 @@ def test_a_world_without_participants_takes_all_steps_itself() -> None:
     assert [step.messages for step in scene.steps] == [()] * len(trace_of(model).moves)
 
 
-def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
+def test_mermaid_syntax_in_labels_is_escaped() -> None:
     def up(x: int) -> list[Outcome]:
         return [Outcome("the end; #1", (x + 1,))] if x < 1 else []
 
@@ -273,7 +275,7 @@ def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
     assert escape_mermaid("end; #1\nEnd") == '"end"#59; #35;1 "End"'
 
 
-def test_a_story_that_goes_round_says_from_where(golden) -> None:
+def test_a_lasso_counterexample_marks_where_its_loop_begins(golden) -> None:
     found = explanation_of("D41")
     assert found is not None
     steps = (("one", (FieldChange("x", "0", "1"),)), ("two", ()))

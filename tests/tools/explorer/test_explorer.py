@@ -125,7 +125,7 @@ def test_the_choices_lead_to_all_states_of_a_scope_and_to_no_other():
     assert len(seen) == scope.size.states
 
 
-def test_choices_stand_by_participant_with_faults_last():
+def test_choices_are_grouped_by_participant_with_faults_last():
     choices = after("roll", "f1 opens").choices
     groups = {each.label: each.group for each in choices}
 
@@ -281,7 +281,7 @@ def test_the_lesson_on_expired_offsets_says_gap_and_quotes_its_values():
     assert "gets no record" in look(screen.link, beside="D52").sides[1].notes[0]
 
 
-def test_who_leaves_a_lesson_is_shown_the_way_back():
+def test_a_user_who_leaves_a_lesson_is_shown_the_way_back():
     assert after("lesson-1", "f1 opens", "f1 sends the fence").guide.back == 1
 
 
@@ -384,7 +384,7 @@ def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_oth
         assert call_cases.run_case(parse(reply["screen"]["saved"])).verdict == "as expected"
 
 
-def test_what_a_script_lets_go_wrong_stands_with_the_faults():
+def test_scripted_faults_are_listed_in_the_faults_group():
     screens = (look("F66", at=at) for at in range(6))
     groups = [each.group for one in screens for each in one.choices if each.token == one.ahead]
 

@@ -121,7 +121,7 @@ CASES = """def f(a: int) -> int:
 """
 
 
-def test_a_case_does_what_the_one_before_it_does_or_takes_over_what_it_takes(
+def test_a_match_case_is_mutated_to_take_the_body_or_a_pattern_of_the_previous_case(
     tmp_path: Path,
 ) -> None:
     assert changed(tmp_path, CASES, "case_as_before") == {CASES.replace("return b", "return 7")}
@@ -131,7 +131,7 @@ def test_a_case_does_what_the_one_before_it_does_or_takes_over_what_it_takes(
     }
 
 
-def test_a_case_does_nothing_with_names_that_it_does_not_know(tmp_path: Path) -> None:
+def test_a_match_case_is_not_given_a_body_with_unbound_names(tmp_path: Path) -> None:
     source = CASES.replace("1 | 2", "[c]").replace("return 7", "return c")
 
     assert changed(tmp_path, source, "case_as_before") == set()
@@ -170,7 +170,7 @@ def test_a_mutant_is_named_from_the_folder_that_was_asked_for(tmp_path: Path) ->
         assert {it.name.partition(":")[0] for it in mutants_of(folder)} == {module}
 
 
-def test_a_sample_of_some_keeps_the_others_when_one_is_gone() -> None:
+def test_removing_one_mutant_keeps_the_rest_of_the_sample() -> None:
     every = mutants_of(REFERENCE)
     some = sample_mutants(every, 300, seed=0)
 
@@ -266,12 +266,12 @@ def exit_code_for(result):
     return conclude(mutants_checklist(result, None, is_interrupted=False)).exit_code
 
 
-def test_what_only_raises_counts_in_no_share(golden) -> None:
+def test_mutants_that_only_raise_do_not_count_in_the_kill_rate(golden) -> None:
     assert RESULT.kill_rate() == 0.5
     golden("mutants", RESULT.problems())
 
 
-def test_the_share_of_mutants_that_somebody_named_is_not_judged() -> None:
+def test_no_kill_rate_is_required_of_mutants_selected_by_name() -> None:
     assert replace(RESULT, has_share=False).problems() == []
 
 
@@ -302,7 +302,7 @@ def test_a_survivor_of_the_tests_alone_is_undecided_even_beside_a_caught_mutant(
     assert exit_code_for(result) is Exit.UNDETERMINED
 
 
-def test_a_run_that_did_not_come_to_all_is_unfinished() -> None:
+def test_a_run_with_untried_mutants_is_unfinished() -> None:
     known = {name: entry for name, entry in ENTRIES.items() if name != KILLED.name}
 
     result = replace(RESULT, found=known)
@@ -311,7 +311,7 @@ def test_a_run_that_did_not_come_to_all_is_unfinished() -> None:
     assert exit_code_for(result) is Exit.UNFINISHED
 
 
-def test_nothing_chosen_is_nothing_selected() -> None:
+def test_an_empty_selection_of_mutants_exits_as_nothing_selected() -> None:
     assert (
         exit_code_for(MutantScore(MutantSets((), frozenset(), ()), {}, (), is_whole=True))
         is Exit.NOTHING
@@ -394,7 +394,7 @@ def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
     assert [judge.name for judge in running.catchers_of(mutant, reaches)] == ["here"]
 
 
-def test_the_files_that_judge_speak_of_the_reference() -> None:
+def test_only_test_files_about_the_reference_are_run_against_mutants() -> None:
     files = running.relevant_test_files(ROOT)
 
     assert "tests/reference/test_rolling.py" in files

@@ -172,7 +172,7 @@ def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> 
     assert endless_mutant_tried(pool, 0.002)["verdict"] == "raised"
 
 
-def test_a_mutant_that_changes_nothing_that_is_asked_for_survives(pool: Pool) -> None:
+def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
     mutant = ALL["producing:encoded_size:sum_changed:1"]
 
     assert tried(pool, mutant, [])["verdict"] == "survived"
@@ -196,7 +196,7 @@ def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
         pass
 
 
-def test_what_a_server_cannot_do_ends_the_run(pool: Pool, golden) -> None:
+def test_an_invalid_request_to_a_worker_raises_a_pool_error(pool: Pool, golden) -> None:
     with golden.raises("mutants", PoolError):
         list(pool.run_requests([{"probe": ["no such test"]}]))
 
@@ -282,14 +282,14 @@ def test_an_interrupt_ends_a_run_with_what_it_found() -> None:
     assert not run_to_end(Interrupted())
 
 
-def test_a_fork_that_dies_has_raised() -> None:
+def test_a_forked_process_that_dies_gets_the_verdict_raised() -> None:
     answer = run_in_fork(lambda _: os._exit(1), {})
 
     assert (answer["verdict"], answer["how"]) == ("raised", "exception")
 
 
 @pytest.mark.slow
-def test_a_run_tries_what_its_journal_does_not_know(
+def test_a_run_tries_only_the_mutants_missing_from_its_journal(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     chosen = [ALL[f"rolling:_is_open:comparison_changed:{number}"] for number in (1, 2)]
@@ -315,7 +315,7 @@ def raised(action: Callable[[], object]) -> pytest.ExceptionInfo[BaseException]:
     return info
 
 
-def test_only_an_assertion_of_a_test_is_a_judgement() -> None:
+def test_failed_assertions_are_distinguished_from_other_exceptions() -> None:
     failures = FailureRecorder(ROOT)
 
     def wrong() -> None:
@@ -330,7 +330,7 @@ def test_only_an_assertion_of_a_test_is_a_judgement() -> None:
     )
 
 
-def test_what_takes_too_long_ends() -> None:
+def test_an_endless_loop_is_stopped_by_the_timeout() -> None:
     def endless() -> None:
         with cpu_time_limit(0.05):
             while True:
@@ -373,7 +373,7 @@ def test_in_a_plugin(): pass
 """
 
 
-def test_a_search_of_another_size_notices() -> None:
+def test_a_changed_state_count_is_reported_as_a_failure_of_the_scope() -> None:
     scope = fencecore_scope(1, 1, 1, Size(1, 2, 3))
 
     notice = scope_failure(scope, 60.0)

@@ -45,11 +45,11 @@ def listed(law: str) -> Necessity:
     return read_entries()[law]
 
 
-def test_every_law_has_a_change_or_a_reason() -> None:
+def test_every_invariant_has_a_defect_that_only_it_catches_or_a_reason_to_stay() -> None:
     assert list(entry_problems()) == []
 
 
-def test_every_other_law_stands_apart_by_a_rule() -> None:
+def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
     """What only looks true, what the prover alone asks, and the laws of FenceCore."""
     standing = {each.law: each.why for each in exemptions()}
     broken = {finding.law for finding in FINDINGS}
@@ -69,7 +69,7 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
     assert {law for law, why in standing.items() if why == PROVED} <= set(invariant_names())
 
 
-def test_the_command_says_why_a_law_stands_apart(
+def test_the_command_says_why_an_invariant_is_exempt(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["defects", "--only", "a_refresh_never_takes_the_view_back"])
@@ -80,7 +80,7 @@ def test_the_command_says_why_a_law_stands_apart(
     golden("defects", said)
 
 
-def test_the_page_is_as_it_is_written() -> None:
+def test_the_necessity_file_is_in_its_canonical_format() -> None:
     in_order = [
         listed(law.name) for law in required_invariants() if listed(law.name).states != UNCOUNTED
     ]
@@ -91,28 +91,28 @@ def test_the_page_is_as_it_is_written() -> None:
 @pytest.mark.slow
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
-def test_a_law_alone_notices_its_change(entry: Necessity) -> None:
+def test_each_listed_defect_is_caught_by_its_invariant_alone(entry: Necessity) -> None:
     assert list(check_entry(entry).problems()) == []
 
 
-def test_most_laws_notice_something_alone() -> None:
+def test_most_invariants_catch_a_defect_that_no_other_does() -> None:
     stays = [each for each in read_entries().values() if each.stays]
 
     assert len(stays) * 3 < len(read_entries())
 
 
-def test_a_reason_says_more_than_a_word() -> None:
+def test_each_reason_to_keep_an_invariant_has_at_least_40_characters() -> None:
     assert [
         each.law for each in read_entries().values() if each.stays and len(each.stays) < 40
     ] == []
 
 
-def test_a_change_that_is_noticed_twice_shows_nothing() -> None:
+def test_a_defect_caught_by_two_invariants_shows_neither_to_be_necessary() -> None:
     """D50 takes a record in a retired range, and the control plane lists a head of it."""
     assert find_entry(FAULTS["D50"], "split") is None
 
 
-def test_an_entry_that_is_wrong_is_told(golden) -> None:
+def test_a_wrong_necessity_entry_is_reported(golden) -> None:
     entry = Necessity("a_restart_keeps_nothing", "D116", "recover", 1)
     good = NecessityResult(entry, falls=True, others=None, states=1, is_whole=True)
     where = "a_restart_keeps_nothing: D116 in recover"
@@ -130,7 +130,7 @@ def test_an_entry_that_is_wrong_is_told(golden) -> None:
         golden("defects", problem, where)
 
 
-def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -> None:
+def test_numbered_defects_and_small_scopes_are_preferred_as_evidence() -> None:
     nameless, large, small = (
         Necessity("a_law", "short_words", "read", 5),
         Necessity("a_law", "D09", "roll", 9),
@@ -141,7 +141,9 @@ def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -
 
 
 @pytest.mark.slow
-def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_the_command_runs_the_defect_that_only_the_named_invariant_catches(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code = run(["defects", "--only", SAMPLE[0].law])
 
     said = capsys.readouterr().out
@@ -150,7 +152,9 @@ def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str
     golden("defects", said)
 
 
-def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_says_why_an_invariant_without_its_own_defect_is_kept(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     staying = next(each for each in read_entries().values() if each.stays)
 
     code = run(["defects", "--only", staying.law, "--format", "json"])
@@ -168,7 +172,7 @@ def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) ->
         ["--look", "D09"],
     ],
 )
-def test_a_wrong_call_is_one_line(
+def test_invalid_arguments_are_a_usage_error(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["defects", *arguments])

@@ -21,12 +21,12 @@ def kept() -> tuple[Guarantee, ...]:
 
 
 @pytest.mark.slow
-def test_every_property_is_kept(kept: tuple[Guarantee, ...]) -> None:
+def test_every_property_is_covered_by_checks(kept: tuple[Guarantee, ...]) -> None:
     assert [each.name for each in kept] == list(properties())
     assert [hole for each in kept for hole in each.coverage_gaps()] == []
 
 
-def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Guarantee, ...]) -> None:
+def test_the_liveness_properties_have_inevitability_checks(kept: tuple[Guarantee, ...]) -> None:
     """[ROL-38, ROL-39, RFR-30, RDG-32, RFR-32, ROL-42, RFR-15] However long, once faults stop."""
     inevitable = [each.name for each in kept if "inevitable" in each.kinds]
 
@@ -59,7 +59,7 @@ def test_the_command_shows_what_keeps_a_property(capsys: pytest.CaptureFixture[s
     "arguments",
     [["S99"], ["--format", "json"]],
 )
-def test_a_wrong_call_is_one_line(
+def test_invalid_arguments_are_a_usage_error(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert run(["spec", "--properties", *arguments]) == Exit.USAGE

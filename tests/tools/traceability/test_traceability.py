@@ -40,7 +40,9 @@ def table() -> tuple[ClauseRow, ...]:
 
 
 @pytest.mark.slow
-def test_no_clause_stands_alone(table: tuple[ClauseRow, ...]) -> None:
+def test_every_rule_has_code_a_test_and_a_change_that_breaks_it(
+    table: tuple[ClauseRow, ...],
+) -> None:
     """Each is kept, shown and broken, and nothing is cited in vain."""
     missing = table_gaps(table)
 
@@ -104,7 +106,7 @@ def test_a_clause_of_the_target_has_its_role_and_its_invariant(table) -> None:
     assert row.defects
 
 
-def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
+def test_code_is_linked_only_to_the_rules_that_its_docstring_cites(tmp_path: Path) -> None:
     page = tmp_path / "reference" / "rolling.py"
     page.parent.mkdir()
     page.write_text('"""A page."""\n\n\ndef go() -> None:\n    """[ROL-7, ROL-8] Go."""\n')
@@ -116,7 +118,9 @@ def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("page", ["goals.py", "progress.py", "../defects/rolling.py"])
-def test_what_judges_or_misbehaves_keeps_no_clause(page: str, tmp_path: Path) -> None:
+def test_invariants_and_defects_do_not_count_as_implementing_a_rule(
+    page: str, tmp_path: Path
+) -> None:
     world = tmp_path / "checker" / "model" / "mechanisms"
     world.mkdir(parents=True)
     (world / page).parent.mkdir(exist_ok=True)
@@ -128,7 +132,7 @@ def test_what_judges_or_misbehaves_keeps_no_clause(page: str, tmp_path: Path) ->
     assert list(code_by_clause(tmp_path)) == ["ROL-8"]
 
 
-def test_only_tests_show_a_clause(tmp_path: Path) -> None:
+def test_citations_in_test_helpers_do_not_count_as_tests_of_a_rule(tmp_path: Path) -> None:
     (tmp_path / "tests").mkdir()
     text = 'def test_it():\n    """[ROL-7] It."""\n\n\ndef arranged():\n    """[ROL-8]"""\n'
     (tmp_path / "tests" / "test_it.py").write_text(text)
@@ -136,7 +140,7 @@ def test_only_tests_show_a_clause(tmp_path: Path) -> None:
     assert list(citing_tests_by_clause(tmp_path)) == ["ROL-7"]
 
 
-def test_what_is_listed_is_read_as_it_is_written(tmp_path: Path) -> None:
+def test_the_list_of_breaking_mutants_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "breaking.toml"
     path.write_text(breaking.format_mutants(breaking.listed_mutants()))
 
@@ -184,13 +188,13 @@ def test_the_table_has_four_forms(table: tuple[ClauseRow, ...]) -> None:
         assert "a hole" in form(few, ["RNG-1: a hole"])
 
 
-def test_a_form_of_the_table_is_no_form_of_a_chapter(capsys: pytest.CaptureFixture[str]) -> None:
+def test_traceability_options_are_refused_for_a_chapter(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "rolling", "--format", "html"]) == Exit.USAGE
     assert run(["spec", "rolling", "--missing"]) == Exit.USAGE
     assert "--trace" in capsys.readouterr().err
 
 
-def test_the_command_finds_no_hole(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_traceability_table_has_no_gaps(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--trace"]) == Exit.OK
     assert "; 0 gaps" in capsys.readouterr().out
 
