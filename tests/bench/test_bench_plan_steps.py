@@ -1,3 +1,5 @@
+"""The benchmark that plays random runs at each step of the repair plan."""
+
 from bench import plan_steps
 from malachi_model.checker.model.sampling.campaign import ClusterSampler
 

@@ -1,4 +1,4 @@
-"""The race: the plain model is exact, and what other checkers print is read with care."""
+"""The benchmark against other model checkers: its model, its parsers and its measurements."""
 
 import re
 import sys
@@ -307,21 +307,25 @@ def test_a_row_without_figures_shows_its_note() -> None:
 
 
 def _race(folder: Path, *entrants: Entrant, size: Size = SMALL) -> list[race.Lane]:
+    """Benchmark the given checkers with two runs each, and return a result for each."""
     rules = race.Rules(runs=2, long=60, limit=60)
     return race.race(size, entrants, Workshop(folder, may_install=False), rules)
 
 
 def _saying(name: str, states: int, transitions: int) -> Entrant:
+    """A fake checker that only prints the given counts."""
     return Entrant(name, name, partial(_ready, states, transitions))
 
 
 def _ready(states: int, transitions: int, workshop: Workshop, _size: Size) -> Ready:
+    """A command that prints the given counts as JSON."""
     said = f'{{"states": {states}, "transitions": {transitions}}}'
     command = (sys.executable, "-c", f"print({said!r})")
     return Ready(command, workshop.root, pythons.counts)
 
 
 def _sleeping(workshop: Workshop, _size: Size) -> Ready:
+    """A command that sleeps for a minute, to exceed the time limit."""
     return Ready((sys.executable, "-c", "import time; time.sleep(60)"), workshop.root, _counts)
 
 
@@ -330,6 +334,7 @@ def _counts(_output: str) -> Counts:
 
 
 def _is_gone(pid: int) -> bool:
+    """Wait up to five seconds for a process to end, and return whether it did."""
     for _ in range(100):
         if not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE:
             return True

@@ -23,6 +23,7 @@ def mutant():
 
 
 def stage_after_writes():
+    """A small simulated cluster in which three records have been produced."""
     stage = Stage(small_layout())
     for value in "abc":
         stage.produce(value)

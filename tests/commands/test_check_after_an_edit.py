@@ -34,6 +34,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A committed copy of the project, with the verdicts of two scopes already cached."""
     made = Checkout(tmp_path_factory.mktemp("changes"))
     commit_all(made.root)
     assert made.run("check", WRITING, REFRESHING, "--workers", "2").returncode == Exit.OK
@@ -41,6 +42,7 @@ def copy(tmp_path_factory):
 
 
 def cached(done):
+    """The scopes that a finished `check` process reports as cached."""
     return re.findall(r"^(\S+): .*, cached$", done.stdout, re.MULTILINE)
 
 
@@ -242,7 +244,7 @@ def test_a_rule_that_allows_less_only_loses_states(golden):
 
 
 def default_check(monkeypatch, *options, **worlds):
-    """Check these worlds alone; each is on record with a wrong size, the last as the largest."""
+    """Run `check` on these models only. Their recorded sizes are wrong, and rise in this order."""
     scopes = [
         Scope(name, "", build, Size(at, 0, 0), Level.QUICK)
         for at, (name, build) in enumerate(worlds.items())

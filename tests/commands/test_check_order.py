@@ -28,6 +28,8 @@ def scope(name, most, limit=999, states=None):
 
 @pytest.fixture
 def check(monkeypatch, capsys):
+    """A function that runs `check` on given scopes, and returns exit code, stdout and stderr."""
+
     def checked(scopes, *arguments):
         monkeypatch.setattr(check_selection, "SCOPES", scopes)
         monkeypatch.setattr(

@@ -18,6 +18,7 @@ from tests.support.search_models import below, counters
 
 @pytest.fixture
 def clock(monkeypatch):
+    """A fake clock for a `check` that has no edits and no recorded results to compare."""
     monkeypatch.setattr(expectations, "expected_records", list)
     monkeypatch.setattr(check_run, "edited_files", list)
     monkeypatch.setattr(check_report, "count_problem", lambda *_, **__: None)  # none is on record
@@ -35,6 +36,7 @@ def slow_scope(clock, name, seconds, most=9):
 
 
 def check(monkeypatch, clock, scopes, *options):
+    """Run `check` on the given scopes under the fake clock, and return its exit code."""
     monkeypatch.setattr(check_selection, "SCOPES", scopes)
     with clock.listening():
         return run(["check", "--workers", "1", *options])

@@ -72,6 +72,7 @@ def with_defect(name, called=None):
 
 
 def fits(said, height=SCREEN):
+    """Whether the output fits on one screen."""
     lines = said.splitlines()
     # The lines of the verdict are never wrapped, so that grep finds each as a whole.
     wrapped = [
@@ -86,11 +87,13 @@ def before_the_table(said):
 
 
 def line_with(word, said):
+    """The only line of the output that contains `word`."""
     (line,) = (each for each in said.splitlines() if word in each)
     return line
 
 
 def numbers(line):
+    """The integers in a line, which may have thousands separators."""
     return [int(each.replace(",", "")) for each in re.findall(r"\b\d[\d,]*\b", line)]
 
 

@@ -81,6 +81,7 @@ def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, wai
 
 
 def sending_only_the_seal(send_failover, heal, front, plan, tell):
+    """A defect: a failover sends its first command, the seal, and drops the rest."""
     return send_failover(heal, front, plan[:1], tell)
 
 

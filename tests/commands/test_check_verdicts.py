@@ -60,10 +60,12 @@ NO_SPLITS = "reference/keyspace.py", "SMALLEST_SPLITTABLE = 2", "SMALLEST_SPLITT
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("edited"))
 
 
 def edited(copy, name, old, new):
+    """A context in which `old` is replaced by `new` in a file of the copied project."""
     text = (copy.root / name).read_text("utf-8")
     assert old in text
     return copy.edited(name, text.replace(old, new))

@@ -20,13 +20,13 @@ from tests.support.verdict_blocks import before_the_verdict
 
 
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
-    """Let every scope name stand for one model."""
+    """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)
     monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 
 
 def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
-    """What a command has written, if it keeps to its schema."""
+    """Parse what a command printed as JSON, and validate it against the command's schema."""
     written = json.loads(capsys.readouterr().out)
     validator(command).validate(written)
     assert isinstance(written, dict)
@@ -75,7 +75,7 @@ def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str],
 
 
 def counting_model() -> Model:
-    """Answer a model one rule of which assigns outside of itself, and yet answers the same."""
+    """A model with a rule that mutates outside state, but always returns the same result."""
     calls = 0
 
     def rule(left: int) -> list[Outcome]:

@@ -1,4 +1,4 @@
-"""How commands end: interrupts, streams that take nothing, interpreters that strip too much."""
+"""How commands handle signals, unwritable output, and Python without docstrings."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What commands refuse, and how little they say of it."""
+"""Commands refuse invalid arguments with one short line."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`scopes`: what is listed of each world, and in which words its bounds are told."""
+"""`scopes`: how it lists each scope and describes its bounds."""
 
 import json
 import re

@@ -23,6 +23,7 @@ OTHER = next(each for each in DEFECTS if each.name == "D61")
 
 
 def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
+    """Run `defects --strength`, and return its exit code and its validated JSON report."""
     code = run(["defects", *names, "--strength", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("defects").validate(report)

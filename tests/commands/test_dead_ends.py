@@ -1,4 +1,4 @@
-"""A natural next command works, or shows the way."""
+"""A command that a user would naturally try next works, or says what to run instead."""
 
 import io
 import re
@@ -16,6 +16,7 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/reproduce-an-incident
 
 @pytest.fixture(autouse=True)
 def with_incident(tmp_path, monkeypatch):
+    """Work in a temporary folder that has the guide's `incident.toml`, with empty stdin."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("sys.stdin", io.StringIO())
     Path("incident.toml").write_text(re.search(r"(?s)```toml\n(.*?)```", GUIDE.read_text())[1])

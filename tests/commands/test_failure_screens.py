@@ -42,10 +42,12 @@ def check(tmp_path_factory):
 
 
 def steps_of(said):
+    """The numbered steps of a printed counterexample."""
     return re.findall(r"(?m)^ ?\d+\. (.*)", said)
 
 
 def harm_of(said):
+    """The paragraph after "Harm:" in a report, as one line."""
     return " ".join(re.search(r"Harm: (.*\n(?:    .*\n)*)", said)[1].split())
 
 

@@ -39,10 +39,12 @@ anytime = ["refresh", "read", "expire"]
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("holes"))
 
 
 def replaced(copy, file, old, new):
+    """A context in which `old` is replaced by `new` in a file of the copied project."""
     text = (copy.root / file).read_text("utf-8")
     assert text.count(old) == 1
     return copy.edited(file, text.replace(old, new))
@@ -50,6 +52,7 @@ def replaced(copy, file, old, new):
 
 @contextmanager
 def record_restored(copy):
+    """Yield the bytes of the recorded rules, and restore that file afterwards."""
     record = (copy.root / RECORD).read_bytes()
     try:
         yield record
@@ -58,6 +61,7 @@ def record_restored(copy):
 
 
 def half_read_counts_as_read(copy):
+    """A context with a defect in the reading rules: `any` of `_serves` becomes `all`."""
     return replaced(
         copy, READING, "    return any(\n        _serves(", "    return all(\n        _serves("
     )

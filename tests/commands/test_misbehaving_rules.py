@@ -26,6 +26,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A committed copy of the project that also has the guide's `incident.toml`."""
     made = Checkout(tmp_path_factory.mktemp("misbehaving"))
     guide = (ROOT / "docs/guides/reproduce-an-incident.md").read_text("utf-8")
     (made.root / "incident.toml").write_text(re.search(r"(?s)```toml\n(.*?)```", guide)[1])
@@ -34,6 +35,7 @@ def copy(tmp_path_factory):
 
 
 def with_line(copy, line):
+    """A context in which `line` is the first statement of `record_seal`."""
     return copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", line))
 
 

@@ -17,6 +17,7 @@ RULES = "checker/model/findings/recorded_rules.zip"
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("recording"))
 
 

@@ -1,4 +1,4 @@
-"""What `check` does with the trial of a search's excused runs, on a scheduler or when stopped."""
+"""After an edit, `check` replays runs that known bugs excuse: on a scheduler, or cut short."""
 
 from types import SimpleNamespace
 
@@ -24,6 +24,7 @@ GIVEN = dict.fromkeys(("symmetry", "reduction", "resume"), False) | {"checkpoint
 
 @pytest.fixture(scope="module")
 def searched():
+    """The scope `SCOPE` and the report of searching it."""
     scope = scope_named(SCOPE)
     return scope, search(scope.build())
 

@@ -24,11 +24,14 @@ operation = {type = "Produce", topic = "t", records = [{key = "k", value = "a"}]
 
 
 def target(revision=LATEST):
+    """The text of the case `TARGET`, for the given revision of the protocol."""
     return TARGET.replace("[target]\n", f"[target]\nrevision = {revision}\n")
 
 
 @pytest.fixture
 def judged(tmp_path, capsys):
+    """A function that runs `judge` on the texts of cases, and returns the JSON conclusion."""
+
     def judged(*cases):
         for number, text in enumerate(cases):
             (tmp_path / f"{number}.toml").write_text(text, "utf-8")
@@ -39,6 +42,7 @@ def judged(tmp_path, capsys):
 
 
 def untested(conclusion):
+    """The names of the items that a conclusion lists as untested."""
     return [item["name"] for item in conclusion["items"] if item["status"] == "untested"]
 
 

@@ -53,13 +53,13 @@ def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None
 
 
 def changed(text: str, before: str, after: str) -> str:
-    """A text with one place written otherwise."""
+    """Replace the only occurrence of `before` in the text."""
     assert text.count(before) == 1
     return text.replace(before, after)
 
 
 def played(sample: str, name: str, folder: Path) -> ScenarioResult:
-    """What becomes of a scenario that ships before a changed sample."""
+    """Run a shipped scenario on an adapter with the source `sample`, and return the result."""
     adapter = folder / "adapter.py"
     adapter.write_text(sample, "utf-8")
     limits = Limits(start_ms=120_000, turn_ms=60_000)

@@ -41,14 +41,17 @@ from tests.support.conformance import SERVE
 
 
 def bench_of(adapter):
+    """A conformance harness that runs the adapter in this process."""
     return Bench(lambda: InProcess(adapter), Limits())
 
 
 def wrong(name):
+    """A conformance harness for the broker with the named seeded defect."""
     return bench_of(faulty_broker_named(name).adapter())
 
 
 def report_of(results, **more):
+    """The terminal report for these scenario results, with no known failures listed."""
     weighed = tuple(compare_with_known(each, {}, TODAY) for each in results)
     return "\n".join(terminal.report_lines(Summary("it", "L3", Rerun(), weighed, **more)))
 

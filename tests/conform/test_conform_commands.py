@@ -30,7 +30,7 @@ SIGNATURE = "fail/state record_seal state.offsets"
 
 
 def listed(tmp_path: Path, **changed: str) -> str:
-    """A list with one known failure."""
+    """Write a file with one known failure, with some fields overridden, and return its path."""
     given = {
         "id": f'"{ONE}"',
         "signature": f'"{SIGNATURE}"',
@@ -46,7 +46,7 @@ def listed(tmp_path: Path, **changed: str) -> str:
 
 
 def conform(*arguments: str) -> int:
-    """Run the command; a machine that is busy may take its time."""
+    """Run a `conform` subcommand with generous timeouts, and return its exit code."""
     patient = (
         {"--start-ms": "120000", "--turn-ms": "60000"}.items() if arguments[0] == "run" else ()
     )

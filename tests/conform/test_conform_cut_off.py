@@ -1,4 +1,4 @@
-"""Runs that are cut off, and files that were: what was found is kept, and no code is 0."""
+"""Interrupted runs and truncated files: results so far are kept, and the exit code is not 0."""
 
 import json
 import os
@@ -38,13 +38,13 @@ def found_in(path: Path) -> list[dict[str, object]]:
 
 
 def reports(folder: Path) -> tuple[str, ...]:
-    """Files for what was found, and limits in which a silent adapter holds a run up."""
+    """Options for report files, and timeouts so long that a silent adapter blocks the run."""
     files = ("--events", str(folder / "events"), "--junit", str(folder / "junit"))
     return (*files, "--start-ms", "120000", "--turn-ms", "600000", "--walks", "0")
 
 
 def wait_for(path: Path) -> None:
-    """Wait until a run has written what comes before the first call: what the adapter lacks."""
+    """Wait until a run has written its first results to the events file."""
     deadline = time.monotonic() + SECONDS
     while time.monotonic() < deadline and not (path.exists() and len(found_in(path)) > 2):
         time.sleep(0.05)

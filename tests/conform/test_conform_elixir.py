@@ -52,7 +52,7 @@ pytestmark = [
 
 
 def compiled(into: Path, *sources: Path) -> Path:
-    """A folder with the modules of sources, beside those that are there already."""
+    """Compile Elixir sources into a folder, and return that folder."""
     into.mkdir(exist_ok=True)
     command = [ELIXIRC or "elixirc", "--ignore-module-conflict", "-pa", str(into), "-o", str(into)]
     subprocess.run([*command, *map(str, sources)], check=True, timeout=300)
@@ -72,7 +72,7 @@ def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def faulty(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same with a seal that only raises the counter, and with less to see.
+    """The compiled broker with a defect: a seal raises the counter, but never lowers it.
 
     It has no record_fence, and its merged view leaves out which topics are being moved.
     """
@@ -92,7 +92,7 @@ def faulty(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def production(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same broker as it behaves in production."""
+    """The compiled broker, changed to behave like Malachi in production."""
     folder = tmp_path_factory.mktemp("production") / "ebin"
     shutil.copytree(modules, folder)
     return compiled(folder, *PRODUCTION.glob("*.ex"))
@@ -100,7 +100,7 @@ def production(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def today(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same broker with today's signatures."""
+    """The compiled broker, with the function signatures of today's Malachi."""
     return variant(modules, tmp_path_factory.mktemp("today"), TODAY.read_text("utf-8"))
 
 
@@ -114,14 +114,14 @@ def variant(modules: Path, folder: Path, *sources: str) -> Path:
 
 
 def changed(file: str, before: str, after: str) -> str:
-    """A file of the broker with one place written otherwise."""
+    """The text of a source file of the broker, with one replacement."""
     text = (BROKER / file).read_text("utf-8")
     assert text.count(before) == 1
     return text.replace(before, after)
 
 
 def program_of(modules: Path) -> list[str]:
-    """The adapter on these modules."""
+    """The command line that runs the Elixir adapter on these compiled modules."""
     return ["elixir", "--erl", "-noinput", "-pa", str(modules), str(ADAPTER)]
 
 

@@ -49,10 +49,12 @@ def without(*ops):
 
 
 def reports(folder):
+    """The options that write each kind of report file into `folder`."""
     return [f"--{name}={folder / name}" for name in FILES]
 
 
 def assert_in_reports(folder, said):
+    """Assert that each report file contains the text, ignoring backslash escapes."""
     for name in FILES:
         assert said in (folder / name).read_text("utf-8").replace("\\", ""), name
 

@@ -61,17 +61,17 @@ def segment(number: int) -> SegmentId:
 
 
 def registered(number: int, start: int) -> Command:
-    """A segment is opened."""
+    """The command that registers a segment of the root range at the offset `start`."""
     return commands.RegisterSegment(ROOT, segment(number), (Broker("b1"),), Offset(start))
 
 
 def sealed(number: int, length: int) -> Command:
-    """A segment is closed."""
+    """The command that seals a segment of the root range at this length."""
     return commands.SealSegment(segment(number), Count(length), ByteSize(9), Millis(7))
 
 
 def view_of(*told: Command) -> View:
-    """What a control plane with one topic is after some commands."""
+    """The control plane's view after creating a topic and applying these commands."""
     now = vnodes.single()
     for one in (commands.CreateTopic(ROOT.topic, 2), *told):
         now, _ = vnodes.command(now, one, Millis(5))
@@ -79,7 +79,7 @@ def view_of(*told: Command) -> View:
 
 
 def bench_of(adapter: PythonAdapter) -> Bench:
-    """An adapter in this process."""
+    """A conformance harness that runs the adapter in this process."""
     return Bench(lambda: InProcess(adapter), LIMITS)
 
 
@@ -206,7 +206,7 @@ def test_the_sample_broker_passes_the_exhaustive_suite_by_loading_and_forking_st
 
 @dataclass(slots=True)
 class Forgetful(ReferenceAdapter):
-    """Takes a state without its heads."""
+    """A faulty adapter that drops the cached active segments when it loads a state."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Answer one message."""
@@ -219,7 +219,7 @@ class Forgetful(ReferenceAdapter):
 
 @dataclass(slots=True)
 class Sharing(ReferenceAdapter):
-    """What happens to a fork happens to what it was forked from."""
+    """A faulty adapter in which a call on a forked broker also changes the original."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Answer one message."""
@@ -250,7 +250,7 @@ def test_a_fork_that_shares_state_with_its_original_fails() -> None:
 
 @dataclass(slots=True)
 class Logged(ReferenceAdapter):
-    """Takes views as logs alone."""
+    """An adapter that can load a view only as the log of commands that builds it."""
 
     loads: bool = True
 

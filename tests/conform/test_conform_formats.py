@@ -1,4 +1,4 @@
-"""Reports before the validators that their readers use, whatever an adapter said."""
+"""Report files pass the standard validators of their formats, whatever an adapter prints."""
 
 import json
 from dataclasses import replace
@@ -20,7 +20,7 @@ SCHEMAS = Path(__file__).parents[1] / "data" / "schemas"
 
 
 def timed(*, is_whole: bool) -> Summary:
-    """A run whose scenarios took times that no short number tells."""
+    """A summary of a run whose durations have many decimal places."""
     told = summary(is_whole=is_whole)
     results = [replace(each.result, seconds=0.1 + at / 7) for at, each in enumerate(told.weighed)]
     weighed = zip(told.weighed, results, strict=True)

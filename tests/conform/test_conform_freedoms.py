@@ -1,4 +1,4 @@
-"""Where an implementation is free: it is judged by what it leads to, and bound everywhere else."""
+"""Where the specification allows several behaviours, each passes, and anything else fails."""
 
 from dataclasses import replace
 
@@ -41,12 +41,12 @@ args = {name = "t", bits = 2}
 
 
 def step(call: str, args: str) -> str:
-    """One more step of a case."""
+    """The TOML of a step in which frontend "a" makes this call."""
     return f'[[steps]]\nfrontend = "a"\ncall = "{call}"\nargs = {{{args}}}\n'
 
 
 def judged(run: Scenario, level: str = "L3", **runs: Run) -> CallMismatch | None:
-    """What is found of the reference with some calls made otherwise."""
+    """Run a scenario on the reference with some calls replaced. Return the mismatch, or None."""
     calls = {op: replace(OPERATIONS[op], run=one, grouped=None) for op, one in runs.items()}
     adapter = reference_adapter({**OPERATIONS, **calls})
     return Bench(lambda: InProcess(adapter), Limits()).play(run, run.steps, level).finding

@@ -1,4 +1,4 @@
-"""Adapters that misbehave: what each ends with, in its time, and what is said of it."""
+"""Misbehaving adapters get the right outcome and message, within the time limit."""
 
 import json
 import os
@@ -184,7 +184,7 @@ def test_closing_an_adapter_also_ends_its_child_processes() -> None:
 
 
 def marked(mark: str) -> list[int]:
-    """The processes that run and were given a mark among their arguments."""
+    """The ids of the running processes that have `mark` among their arguments."""
     found = psutil.process_iter(["pid", "cmdline", "status"])
     return [
         one.info["pid"]

@@ -1,4 +1,4 @@
-"""Replies that no broker should send: what a run makes of each, in its time and memory."""
+"""Malformed and oversized replies are reported in bounded time and memory."""
 
 import json
 import re
@@ -21,17 +21,17 @@ CHUNK = b"x" * 2**16
 
 
 def reply(value: bytes) -> Say:
-    """A reply with a value."""
+    """A server behaviour: send a reply whose value is these raw JSON bytes."""
     return line(b'{"type":"reply","id":%s,"value":' + value.replace(b"%", b"%%") + b"}")
 
 
 def line(text: bytes, end: bytes = b"\n") -> Say:
-    """A line, whose `%s` is the id."""
+    """A server behaviour: send this line, with `%s` replaced by the request's id."""
     return lambda number: iter([text.replace(b"%s", number).replace(b"%%", b"%") + end])
 
 
 def long_string(chunks: int) -> Say:
-    """A reply with a string of so many chunks, made as it is sent."""
+    """A server behaviour: stream a reply with a string of `chunks` chunks."""
 
     def said(number: bytes) -> Iterator[bytes]:
         yield b'{"type":"reply","id":%s,"value":"' % number
@@ -42,12 +42,12 @@ def long_string(chunks: int) -> Say:
 
 
 def dribbled(text: bytes) -> Say:
-    """A line, byte by byte."""
+    """A server behaviour: send the line one byte at a time."""
     return lambda number: (bytes([one]) for one in text.replace(b"%s", number) + b"\n")
 
 
 def leaving(text: bytes) -> Say:
-    """Something, and then the end."""
+    """A server behaviour: send the text, and then drop the connection."""
 
     def said(number: bytes) -> Iterator[bytes]:
         yield text.replace(b"%s", number)
@@ -57,7 +57,7 @@ def leaving(text: bytes) -> Say:
 
 
 def dripping(number: bytes) -> Iterator[bytes]:
-    """A space now and then, for ever."""
+    """A server behaviour: keep sending spaces, and never end the line."""
     del number
     while True:
         yield b" "
@@ -200,19 +200,19 @@ SAID: dict[str, tuple[Say, str]] = {
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    """One that listens."""
+    """A fake adapter on a local socket, whose replies a test can replace."""
     with Server(line(GOOD)) as found:
         yield found
 
 
 def judged(server: Server, *more: str, turn_ms: int = 60_000) -> int:
-    """Judge what the server says."""
+    """Run one scenario against the fake server, and return the exit code."""
     limits = ("--start-ms", "60000", "--turn-ms", str(turn_ms))
     return run(["conform", "run", "--only", ONLY, *limits, *more, "--connect", server.address])
 
 
 def peak() -> int:
-    """The most memory of this process since it was last asked, in megabytes."""
+    """This process's peak memory in megabytes since the previous call."""
     found = re.search(r"VmHWM:\s*([0-9]+)", Path("/proc/self/status").read_text())
     assert found is not None
     Path("/proc/self/clear_refs").write_text("5")

@@ -35,6 +35,7 @@ MUTE = BUGS["mute-ancestor"].scenarios
 
 
 def paging(rule):
+    """The reference adapter with `read_consume` replaced by `rule`."""
     return reference_adapter({**OPERATIONS, "read_consume": operation_with("read_consume", rule)})
 
 
@@ -58,6 +59,7 @@ def hide_losses_before_empty_segments(original, front, range_id, *given):
 
 
 def with_gap_before_empty():
+    """An adapter with the known bug that mishandles a gap before an empty segment."""
     hiding = operation_with("read_consume", hide_losses_before_empty_segments)
     calls = {"read": OPERATIONS["read"], "read_consume": hiding}
     stalling = {op: replace(it, run=stall_before_empty(it.run)) for op, it in calls.items()}
@@ -65,11 +67,13 @@ def with_gap_before_empty():
 
 
 def drop_the_fourth_skip(original, *given):
+    """A defect: a page reports at most three skips."""
     page = original(*given)
     return replace(page, skips=page.skips[:3]) if isinstance(page, Page) else page
 
 
 def results_of(adapter, scenarios=(), walks=(), *, shrink=False):
+    """Run the named scenarios and the numbered random walks on an adapter."""
     bench = Bench(lambda: InProcess(adapter), Limits())
     played = [
         *map(shipped_scenario, scenarios),
@@ -79,10 +83,12 @@ def results_of(adapter, scenarios=(), walks=(), *, shrink=False):
 
 
 def weighed(results, known=()):
+    """The results, each compared with the list of known failures."""
     return tuple(compare_with_known(each, index_entries(known), TODAY) for each in results)
 
 
 def causes_of(results):
+    """The failures among the results, grouped by cause as in the report."""
     return Summary("a frontend", "L3", Rerun(), weighed(results)).causes
 
 

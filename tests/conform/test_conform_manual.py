@@ -99,7 +99,7 @@ WORDS = {"array": "a list", "boolean": "`true` or `false`", "object": "a record 
 
 
 def kinds_of(schema):
-    """What a reply may be."""
+    """The alternatives in the schema of a reply, in the words of the manual."""
     several = schema.get("oneOf", ())
     if several:
         return [kind for each in several for kind in kinds_of(each)]

@@ -1,4 +1,4 @@
-"""Brokers with a hash of their own: each run asks them anew, and believes what it hears."""
+"""Brokers with their own hash: each run asks them where keys and segments belong."""
 
 import zlib
 from collections.abc import Iterator
@@ -68,7 +68,7 @@ class Hashing(ReferenceAdapter):
 def runs(
     adapter: ReferenceAdapter, steps: tuple[Step, ...], times: int
 ) -> list[tuple[CallMismatch | None, list[Line]]]:
-    """Runs of the same steps against an adapter that goes on, each with what passed."""
+    """Run the steps repeatedly on one adapter. Return each run's mismatch and messages."""
     welcome = greet(InProcess(adapter), QUICK)
     can = replace(welcome.capabilities, position="oracle", placement="oracle")
     knowledge = OracleAnswers(can)

@@ -29,14 +29,17 @@ SWEPT = (
 
 
 def told(*commands):
+    """Steps that send these commands directly to the control plane."""
     return [f"authority_command command = {each}" for each in commands]
 
 
 def successor(replicas='["b1"]'):
+    """The command that registers the second segment, at offset 1."""
     return f'["register_segment", ["t", 0], {S1}, {replicas}, 1]'
 
 
 def consume(seq):
+    """A step that reads range number `seq` from its start."""
     return f'read_consume range = ["t", {seq}], cursor = "start", max = 5'
 
 
@@ -92,6 +95,7 @@ BY_NAME = {each.function.__name__: each for each in READINGS}
 
 
 def case_of(steps):
+    """The TOML of a case that runs `WRITTEN` and then `steps`, each given as "call arguments"."""
     text = 'format = "malachi-case/1"\nname = "own"\n[plane]\nmode = "raft"\n'
     for call, _, args in (each.partition(" ") for each in (*WRITTEN, *steps)):
         text += f'[[steps]]\nfrontend = "a"\ncall = "{call}"\nargs = {{{args}}}\n'

@@ -1,4 +1,4 @@
-"""The pytest plugin: scenarios as items, and nothing at all for whoever does not ask."""
+"""The pytest plugin makes each scenario a test, and is inactive unless it is configured."""
 
 import json
 import re
@@ -27,13 +27,13 @@ ONE, OTHER = "roll-the-counter-is-set-back", "roll-a-range-owes-one-roll"
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Adapters find the package, and a report is not coloured."""
+    """Let adapter processes import the package, and turn off coloured output."""
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("NO_COLOR", "1")
 
 
 def configured(pytester: pytest.Pytester, program: list[str], *only: str, more: str = "") -> None:
-    """A configuration file; a machine that is busy may take its time."""
+    """Write a configuration that runs the `only` scenarios on a program, with generous timeouts."""
     lines = (
         f"program = {json.dumps(program)}",
         f"only = {json.dumps(only)}",

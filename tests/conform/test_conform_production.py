@@ -42,7 +42,7 @@ FAULTS = {
 
 
 def bench_of(adapter: ReferenceAdapter) -> Bench:
-    """The broker in this process."""
+    """A conformance harness that runs the adapter in this process."""
     return Bench(lambda: InProcess(adapter), Limits())
 
 

@@ -25,14 +25,17 @@ EVERY = tuple(REPAIRS)
 
 
 def bench_of(adapter, **more):
+    """A conformance harness that runs the adapter in this process."""
     return Bench(lambda: InProcess(adapter), Limits(), **more)
 
 
 def with_repairs(*names, **more):
+    """A conformance harness for the reference with these repairs and their prerequisites."""
     return bench_of(reference_adapter(repairs=with_dependencies(names)), **more)
 
 
 def statuses(bench):
+    """The status of each known bug, given the repairs that the harness detects."""
     return {each.hole: each.status for each in hole_verdicts(bench.detect_repairs("L3"))}
 
 

@@ -1,4 +1,4 @@
-"""Adapters that send their state along with a reply: one turn a call, and the same judgement."""
+"""Adapters that send their state with each reply save a round trip, and get the same verdict."""
 
 from collections.abc import Callable
 
@@ -26,7 +26,7 @@ Change = Callable[[Message, Message], Message]
 
 
 class Changed(ReferenceAdapter):
-    """The reference, which answers otherwise."""
+    """The reference adapter, with each of its answers passed through `change`."""
 
     def __init__(self, change: Change) -> None:
         super().__init__(OPERATIONS, {})
@@ -39,7 +39,7 @@ class Changed(ReferenceAdapter):
 
 
 def asked_only(message: Message, answer: Message) -> Message:
-    """Of the state alone, where it is asked for."""
+    """Change the handshake so that the adapter shows its state only on a snapshot request."""
     if message["type"] == "hello":
         can = answer["capabilities"]
         assert isinstance(can, dict)
@@ -48,7 +48,7 @@ def asked_only(message: Message, answer: Message) -> Message:
 
 
 def replied(**changed: object) -> Change:
-    """With another reply; a part that is none is left out."""
+    """A change that overrides fields of each reply. A field set to None is removed."""
 
     def change(_message: Message, answer: Message) -> Message:
         if answer["type"] != "reply":
@@ -61,7 +61,7 @@ def replied(**changed: object) -> Change:
 def passed(
     change: Change, *steps: Step, level: Level = "L3", is_wired: bool = False
 ) -> tuple[CallMismatch | None, list[Line]]:
-    """What comes of steps against the reference that answers otherwise, and what passed."""
+    """Run steps on the changed reference. Return the mismatch, if any, and all messages."""
     adapter = Changed(change)
     channel = Wired(adapter) if is_wired else InProcess(adapter)
     recorder = RecordingChannel(channel)
@@ -75,7 +75,7 @@ def passed(
 
 
 def types(lines: list[Line]) -> list[object]:
-    """What was said, by its type."""
+    """The type of each message in a transcript."""
     return [message["type"] for _, message in lines]
 
 
@@ -222,7 +222,7 @@ def test_a_crash_that_is_allowed_is_followed_by_a_snapshot() -> None:
 
 
 def outcomes(adapter: ReferenceAdapter) -> list[tuple[object, ...]]:
-    """What comes of every scenario that ships."""
+    """Run all shipped scenarios, and return their results in a comparable form."""
     bench = Bench(lambda: InProcess(adapter), QUICK)
     return [
         (each.scenario.id, each.outcome, each.level, each.calls, each.steps)

@@ -1,4 +1,4 @@
-"""What reports of a conformance run hold for those who read them by machine."""
+"""The contents of the reports of a conformance run, in each format."""
 
 import json
 import re
@@ -41,7 +41,7 @@ VOID = {"meta", "br"}
 
 
 def result(at: int, outcome: Outcome, clause: str = "ROL-6", note: str = "") -> ScenarioResult:
-    """A result of a scenario."""
+    """A made-up result with this outcome, for the shipped scenario at index `at`."""
     is_finding = outcome.startswith(("fail/", "error/"))
     finding = CallMismatch(outcome, 0, "f1", "read", HOSTILE, clause) if is_finding else None
     return ScenarioResult(
@@ -50,7 +50,7 @@ def result(at: int, outcome: Outcome, clause: str = "ROL-6", note: str = "") -> 
 
 
 def summary(*, is_whole: bool = True) -> Summary:
-    """A run in which everything happens, under a name that means harm."""
+    """A made-up run with passes, failures and known failures, and with text that needs escaping."""
     known = {
         shipped_scenarios()[5].id: KnownFailure(
             shipped_scenarios()[5].id, "fail/reply read", "why", "12", date(2999, 1, 1)
@@ -183,7 +183,7 @@ def test_a_result_of_sarif_lies_in_a_file_of_the_repository(
 
 
 class Page(HTMLParser):
-    """Whether a page closes what it opens, what it asks of others, and which elements it has."""
+    """Collects the unclosed tags, the links and the tag names of an HTML page."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -305,7 +305,7 @@ def test_adapter_output_cannot_inject_github_annotations() -> None:
 
 
 def streamed(path: Path, run: Summary) -> Path:
-    """The stream of a run, whose results came in the wrong order."""
+    """Write the events file of a run with its results in reverse order, and return the path."""
     stream = event_stream.Writer(path, run.implementation, run.level)
     for place in reversed(range(len(run.weighed))):
         stream.add(place, run.weighed[place])

@@ -1,4 +1,4 @@
-"""What a user types, and what a run tells them to type: paths, quotes, and the right culprit."""
+"""Paths in a configuration, the printed commands to rerun a failure, and errors at start-up."""
 
 import json
 import os
@@ -46,12 +46,12 @@ def port(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def commands(told: str) -> list[str]:
-    """The commands that a report says show its failures again."""
+    """The commands that a report prints for reproducing its failures."""
     return re.findall(r"See it again: (.*)", told)
 
 
 def in_a_shell(command: str) -> subprocess.CompletedProcess[str]:
-    """Paste a command."""
+    """Run a command line in bash, as if a user had pasted it."""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path}
     done = subprocess.run(
@@ -161,7 +161,7 @@ def test_a_name_that_looks_like_a_pattern_means_itself() -> None:
 
 
 def no_adapter(told: str, *lines: str) -> None:
-    """See that a failure of the environment is told as one."""
+    """Assert that the output reports a start-up error with these lines, and no failed scenario."""
     assert told.startswith("malachi-model: ")
     assert "fail" not in told.partition("\n")[0]
     assert told.splitlines()[1:] == [f"  {line}" for line in lines]

@@ -33,7 +33,7 @@ WAYS = {
 
 @cache
 def said() -> tuple[Line, ...]:
-    """All that passes between the harness and the reference in all scenarios."""
+    """All messages between the harness and the reference, over all shipped scenarios."""
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
     played = [bench.play(each, each.steps, "L3") for each in shipped_scenarios()]
@@ -42,7 +42,7 @@ def said() -> tuple[Line, ...]:
 
 
 def word(value: Any) -> str:
-    """What an answer says in a word: its tag, or that of its error."""
+    """Classify an answer by its tag, by the tag of its error, or as "empty"."""
     if value["tag"] == "error":
         return str(value["value"]["tag"])
     return "empty" if value == {"tag": "ok", "value": []} else str(value["tag"])

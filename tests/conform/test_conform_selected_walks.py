@@ -41,6 +41,7 @@ STALE = "run `python -m bench.selected_walks`, which builds the walks for today'
 
 
 def selected():
+    """The stored random walks that the default conformance run includes."""
     return [selected_walk(name) for name in selected_walk_names()]
 
 

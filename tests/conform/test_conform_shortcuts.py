@@ -14,6 +14,7 @@ from tests.conform.test_conform_freedoms import judged
 
 
 def is_done_already(view, after, reply):
+    """Whether a command succeeds without changing the view."""
     return isinstance(reply, Ok) and after == view
 
 

@@ -48,13 +48,13 @@ KINDS: tuple[WalkKind, ...] = (*PROFILES, "mixed")
 
 
 def reference() -> Bench:
-    """The reference in this process."""
+    """A conformance harness that runs the reference in this process."""
     adapter = reference_adapter()
     return Bench(lambda: InProcess(adapter), Limits())
 
 
 def bench_of(broker: FaultyBroker) -> Bench:
-    """A wrong broker in this process."""
+    """A conformance harness that runs a faulty broker in this process."""
     adapter = broker.adapter()
     return Bench(lambda: InProcess(adapter), Limits())
 
@@ -149,7 +149,7 @@ def test_every_faulty_broker_fails_the_same_way_over_the_wire_as_in_process(
 
 
 def is_minimal(bench: Bench, result: ScenarioResult) -> bool:
-    """Whether no step can be left out of what shrinking left."""
+    """Whether removing any one step of a shrunk scenario makes its failure disappear."""
     assert result.finding is not None
     for at in range(len(result.steps)):
         rest = result.steps[:at] + result.steps[at + 1 :]

@@ -30,7 +30,7 @@ TCP = [sys.executable, str(Path(__file__).parents[1] / "support" / "tcp_adapter.
 
 
 def agrees(channel: Channel) -> bool:
-    """Whether the reference at the other end fits."""
+    """Whether the reference adapter behind this channel passes a short session."""
     try:
         welcome = greet(channel, LIMITS)
         session = AdapterSession(channel, welcome, new_backend("raft"))

@@ -15,6 +15,7 @@ ONE = "core-a-topic-needs-a-name"
 
 @pytest.fixture(autouse=True)
 def _files(tmp_path, monkeypatch):
+    """Work in a temporary folder with frontend scenarios, role cases and a configuration."""
     monkeypatch.chdir(tmp_path)
     scenario = shipped_scenario(ONE)
     for name in ("a", "b[1]"):
@@ -27,6 +28,7 @@ def _files(tmp_path, monkeypatch):
 
 
 def conform(options):
+    """Run `conform run` on the reference, and return the exit code."""
     return run(["conform", "run", "--reference", *options.split()])
 
 

@@ -28,6 +28,8 @@ def in_a_new_folder(tmp_path, monkeypatch):
 
 @pytest.fixture
 def shell(tmp_path):
+    """A function that saves a shell script, and returns the arguments that test it."""
+
     def program(script, *arguments):
         (tmp_path / "program.sh").write_text(script)
         return ["--", "sh", "program.sh", *arguments]

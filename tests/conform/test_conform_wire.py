@@ -1,4 +1,4 @@
-"""What stands on the wire: values, lines, messages, and the schema of all of them."""
+"""The adapter's wire format: values, lines, messages and their schema."""
 
 import jsonschema_rs
 import pytest

@@ -14,15 +14,18 @@ SIZE = 30
 
 
 def feed_at_each_batch(segment, copy, lead):
+    """A wasteful rule: the primary resends all unconfirmed records with each new batch."""
     is_new_batch = any(end < copy.span.end for end in lead.sent.values())
     return store.feed_followers(segment, copy, replace(lead, sent=Map()) if is_new_batch else lead)
 
 
 def level_at_each_report(_before, heard):
+    """A wasteful rule: ask for write-backs again at each answer to a fence."""
     return closing.write_backs(heard)
 
 
 def send_all_at_once(_settings, transfers, _inventories, sends):
+    """A wasteful rule: start all healing transfers at once, without pacing."""
     return transfers, list(sends)
 
 
@@ -52,6 +55,7 @@ def test_an_empty_poll_does_not_grow_with_the_segments():
 
 
 def with_sealed_segments(count, **settings):
+    """A cluster whose topic has `count` sealed segments of one record each."""
     cluster = Cluster(**settings)
     cluster.create_topic("t")
     for _ in range(count):
@@ -61,6 +65,7 @@ def with_sealed_segments(count, **settings):
 
 
 def moves_in(cluster):
+    """How many replica moves the topic's segments have had in all."""
     return sum(segment.moves for segment in cluster.segments("t"))
 
 
@@ -78,11 +83,13 @@ def test_a_short_absence_moves_nothing(settings, does_move):
 
 
 def count_for_each_alone(settings, absences, coordinator, suspects):
+    """A defect: one coordinator's report never resets the absences that another has counted."""
     others = {key: count for key, count in absences.items() if key[0] != coordinator}
     return brokers.count_absences(settings, absences, coordinator, suspects).update(others)
 
 
 def moves_in_a_quarrel(roles):
+    """The number of replica moves while two coordinators suspect different brokers."""
     cluster = with_sealed_segments(4, brokers=4, coordinators=2, roles=roles)
     for _ in range(50):
         cluster.tick("c1", ["b1"])

@@ -30,6 +30,7 @@ def with_queued_tails(roles):
 
 
 def tails_with_records(cluster):
+    """Deliver all messages, and count the `Tail` messages that carry records."""
     count = 0
     while cluster.in_flight:
         message = cluster.deliver().message

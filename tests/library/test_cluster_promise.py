@@ -22,6 +22,7 @@ TOPICS = [f"t{number}" for number in range(6)]
 
 
 def takes_records(cluster, topic):
+    """Whether a produce to the topic succeeds."""
     try:
         cluster.produce(topic, b"x")
     except RequestError:
@@ -33,6 +34,7 @@ def takes_records(cluster, topic):
 
 
 def open_at_once(state, frontend, message, now):
+    """A defect: the vnode opens a segment without waiting for its disks to answer the probes."""
     state, sends = vnode.propose(state, frontend, message, now)
     for proposal in state.proposals.values():
         return vnode.open_head(state, proposal, now)
@@ -40,6 +42,7 @@ def open_at_once(state, frontend, message, now):
 
 
 def filled(brokers, roles):
+    """A cluster in which each topic has one sealed segment."""
     cluster = Cluster(brokers=brokers, seed=1, roles=roles)
     for topic in TOPICS:
         cluster.create_topic(topic)
@@ -49,11 +52,13 @@ def filled(brokers, roles):
 
 
 def most_lost_disks_in_a_segment(cluster, lost=("b1", "b2")):
+    """The largest number of original disks of the `lost` brokers that any one segment lists."""
     segments = [segment for topic in TOPICS for segment in cluster.segments(topic)]
     return max(sum((broker, 0) in each.replicas for broker in lost) for each in segments)
 
 
 def two_die_in_turn(roles):
+    """A cluster in which b1 and then b2 have died, with healing after each death."""
     cluster = filled(5, roles)
     for broker in ("b1", "b2"):
         cluster.stop(broker)
@@ -66,6 +71,7 @@ def two_die_in_turn(roles):
 
 
 def frontend_suspects_nobody(roles):
+    """A cluster with two dead brokers, and a restarted frontend that suspects neither."""
     cluster = two_die_in_turn(roles)
     cluster.stop("f1")
     cluster.start("f1")
@@ -73,12 +79,14 @@ def frontend_suspects_nobody(roles):
 
 
 def frontend_suspects_all(roles):
+    """A cluster with two dead brokers, and a frontend that suspects every broker."""
     cluster = two_die_in_turn(roles)
     cluster.tick("f1", cluster.brokers)
     return cluster
 
 
 def vnode_has_old_disks(roles):
+    """A cluster in which two disks were replaced, and the vnode does not know it yet."""
     cluster = Cluster(seed=1, roles=roles)
     for topic in TOPICS:
         cluster.create_topic(topic)
@@ -88,6 +96,7 @@ def vnode_has_old_disks(roles):
 
 
 def dead_topics(cluster):
+    """Let a segment open on two lost disks, and return the topics that stay unwritable."""
     for topic in TOPICS:
         cluster.submit(Produce(topic, (Record(None, b"new"),)), frontend="f1")
     for _ in range(2 * len(TOPICS)):
@@ -135,6 +144,7 @@ def test_a_loss_while_a_head_opens_stops_no_topic():
 
 
 def survives_a_move_to_a_lost_spare(roles, grace):
+    """Whether acknowledged records survive when a replica moves to a disk that was just lost."""
     cluster = Cluster(brokers=4, seed=1, roles=roles, grace=grace)
     cluster.create_topic("t")
     cluster.produce("t", b"first")
@@ -161,6 +171,7 @@ def survives_a_move_to_a_lost_spare(roles, grace):
 
 
 def tick_until_a_move(cluster, suspect):
+    """Tick the coordinator, which suspects one broker, until a `MoveReplica` is in flight."""
     for _ in range(100):
         cluster.tick("c1", [suspect])
         if any(isinstance(sent.message, MoveReplica) for sent in cluster.in_flight):
@@ -180,6 +191,7 @@ def test_the_sweep_leaves_the_last_copy_whatever_the_grace_period(grace):
 
 
 def deliver_without_new_time(job, consume, served):
+    """A defect: a consume that makes progress does not restart its timeout."""
     outcome = consuming.deliver(job, consume, served)
     if isinstance(outcome, Wait):
         return replace(outcome, job=replace(outcome.job, ticks=job.ticks))
@@ -187,6 +199,7 @@ def deliver_without_new_time(job, consume, served):
 
 
 def read_the_quiet_half(roles):
+    """Read a child range whose only record follows 2,000 parent records of its sibling's keys."""
     cluster = Cluster(seed=1, roles=roles)
     root = cluster.create_topic("t", 4)
     for _ in range(20):
@@ -214,12 +227,14 @@ def test_a_consumer_gets_past_many_records_of_the_other_half():
 
 
 def read_beyond_the_end(state, frontend, message):
+    """A defect: a store answers a read past the end with an empty page, and does not refuse it."""
     nothing = Send(frontend, Served(message.request, message.segment.id, Span(message.start)))
     sends = store.read(state, frontend, message)
     return tuple(nothing if isinstance(send.message, PastEnd) else send for send in sends)
 
 
 def with_one_record(is_rolled, roles):
+    """A cluster with one record, in a sealed segment if `is_rolled`, and its root range."""
     cluster = Cluster(seed=1, roles=roles)
     root = cluster.create_topic("t")
     cluster.produce("t", b"a")

@@ -20,12 +20,14 @@ A, B = Record(b"a", b"A"), Record(b"b", b"B")
 
 
 def opened(**options):
+    """A broker that has the topic "t"."""
     broker = Broker.open(**options)
     broker.create_topic("t", 4)
     return broker
 
 
 def seal(broker, range_id=ROOT):
+    """Fence the active segment of a range, and record its seal."""
     roll = broker.active_roll(range_id)
     broker.record_seal(roll, *broker.backend.fence(roll), 0)
 
@@ -275,6 +277,7 @@ def test_a_produce_that_fails_in_its_second_range_may_have_taken_effect():
 
 
 def offset_after_expiry(**options):
+    """The offset of the next record after all segments expired and the broker restarted."""
     backend = Backend()
     broker = opened(backend=backend, **options)
     broker.produce("t", [A])

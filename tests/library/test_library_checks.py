@@ -28,6 +28,7 @@ world.like = "race"
 
 @pytest.fixture(autouse=True)
 def file(tmp_path, monkeypatch):
+    """Write `SCOPES` into a temporary working folder, and return the path."""
     monkeypatch.chdir(tmp_path)
     path = tmp_path / "mine.toml"
     path.write_text(SCOPES, "utf-8")
@@ -35,6 +36,7 @@ def file(tmp_path, monkeypatch):
 
 
 def on_the_primary(_segment, copy, _lead):
+    """A defect: the high-water mark is the primary's end, whatever the followers have."""
     return copy.span.end
 
 
@@ -124,10 +126,12 @@ def test_a_rule_is_replaced_where_another_module_calls_it():
 
 
 def same_append(state, frontend, message):
+    """A replacement for `store.append` that changes nothing."""
     return store.append(state, frontend, message)
 
 
 def calling(original):
+    """A new function that only calls `original`."""
     return lambda *given: original(*given)  # noqa: PLW0108 - the indirect call is what is tested
 
 
@@ -242,22 +246,27 @@ def test_a_rule_that_only_a_repair_has_may_return_its_result():
 
 
 def short(truth, segment):
+    """A user's invariant that fails once a segment ends above offset 1."""
     return "it is long" if truth.content(segment).end > 1 else None
 
 
 def unanswered(truth, call):
+    """A user's invariant that fails once a request has a result."""
     return "it is answered" if call.result else None
 
 
 def unchanged(truth, change):
+    """A user's invariant that fails at any change."""
     return "it has changed"
 
 
 def unlisted(metadata):
+    """A user's invariant that fails once the metadata lists a segment."""
     return "it is listed" if metadata.segments else None
 
 
 def headless(metadata, frontend):
+    """A user's invariant that fails once a frontend caches an active segment."""
     return not frontend.heads
 
 
@@ -294,10 +303,12 @@ def test_a_search_that_shows_nothing_is_undecided():
 
 
 def mine(truth, segment):
+    """A user's invariant that raises, because it reads a missing attribute."""
     return segment.nope
 
 
 def without_span(segment, _copy, _lead):
+    """A user's rule that raises, because a segment has no attribute `span`."""
     return segment.span
 
 

@@ -19,12 +19,14 @@ ROOT = RangeId("t", 0)
 
 @pytest.fixture
 def cluster():
+    """A simulated cluster with the topic "t", which checks invariants as it runs."""
     made = Cluster(seed=1, check_invariants=True)
     made.create_topic("t")
     return made
 
 
 def values(cluster, **arguments):
+    """Consume the topic, and return the values of its records."""
     return [record.value for record in cluster.consume("t", **arguments)]
 
 

@@ -23,12 +23,14 @@ requests = ["p1 asks f1 to produce a", "p1 asks f1 to roll t/r0", "p1 asks f1 to
 
 @pytest.fixture(params=["", "repeats = true\nmost_segments = 1"], ids=["bounded", "covering"])
 def search(request, tmp_path):
+    """`check`, bound to a scope file with the settings of the fixture's parameter."""
     path = tmp_path / "mine.toml"
     path.write_text(SCOPE + request.param, "utf-8")
     return partial(check, path)
 
 
 def matches_a_time(truth, call):
+    """An invariant whose pattern reads the time of a call, which a search does not keep."""
     match truth.calls["p0", 1]:
         case Call(since=7):
             return False
@@ -114,6 +116,8 @@ def test_what_a_search_keeps_can_be_read_and_compared(search):
 
 @dataclass(frozen=True)
 class _CountingStore(store.Store):
+    """A store with a counter that is ignored when states are compared."""
+
     events: int = field(default=0, compare=False)
 
 

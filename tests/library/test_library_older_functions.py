@@ -17,6 +17,7 @@ OLD_KINDS = (m.Append, m.Replicate, m.Holds, m.Read, m.CheckDisk, m.ListCopies)
 
 
 def today(module):
+    """Import a module of the current revision of the target."""
     return import_module(f"malachi_model.reference.target.{module}")
 
 
@@ -36,6 +37,7 @@ def copied(rule, *, with_all_below=False):
 
 
 def cluster_with(**roles):
+    """A cluster with these custom roles and one record, and its root range."""
     cluster = Cluster(4, roles=Roles(**roles), check_invariants=True)
     root = cluster.create_topic("t")
     cluster.produce("t", b"a")
@@ -43,6 +45,7 @@ def cluster_with(**roles):
 
 
 def scope_of(folder, first, request):
+    """Write a scope file with the setup steps `first` and one request, and return its path."""
     path = folder / "mine.toml"
     path.write_text(f"[mine.network]\nfirst = {first!r}\nrequests = [{request!r}]\n", "utf-8")
     return path
@@ -68,11 +71,13 @@ def test_a_released_frontend_passes_on_the_refusal_of_a_cursor():
 
 
 def refuses_the_unknown(node, event):
+    """A store for an older revision that raises on newer kinds of messages."""
     assert not hasattr(event, "message") or isinstance(event.message, OLD_KINDS)
     return store.step(node, event)
 
 
 def ignores_the_unknown(node, event):
+    """A store that handles only appends and replication, and ignores all other events."""
     match getattr(event, "message", None):
         case m.Append():
             return store.append(node, event.sender, event.message)
@@ -91,11 +96,14 @@ def test_the_reference_answers_what_an_older_store_cannot_know(step):
 
 
 def drops_all_but_some(node, event):
+    """A store that passes `OLD_KINDS` of messages to the reference, and drops the rest."""
     is_kept = isinstance(getattr(event, "message", None), OLD_KINDS)
     return store.step(node, event) if is_kept else (node, ())
 
 
 def dropping(kind):
+    """A store like `ignores_the_unknown` that also drops one kind of message on purpose."""
+
     def step(node, event):
         is_dropped = isinstance(getattr(event, "message", None), kind)
         return (node, ()) if is_dropped else ignores_the_unknown(node, event)

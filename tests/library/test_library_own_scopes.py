@@ -1,4 +1,4 @@
-"""In a scope of one's own, what did not happen is no pass."""
+"""A user's scope does not pass if the requests, faults or goals that it names never happen."""
 
 import json
 import re
@@ -25,6 +25,7 @@ def _in_a_folder(tmp_path, monkeypatch):
 
 
 def written(text):
+    """Write a scope file into the current folder, and return its name."""
     Path("mine.toml").write_text(text, "utf-8")
     return "mine.toml"
 

@@ -20,7 +20,7 @@ FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
 def modules() -> list[Path]:
-    """Every module of the three floors."""
+    """The path of every module in the source folders."""
     return sorted(path for floor in FLOORS for path in (ROOT / floor).rglob("*.py"))
 
 
@@ -50,11 +50,12 @@ def imports(path: Path, packages: tuple[str, ...] = FLOORS) -> list[str]:
 
 
 def name_of(path: Path) -> str:
-    """What a failing test calls a module."""
+    """The pytest id of a module."""
     return str(path.relative_to(ROOT))
 
 
 def is_in(name: str, package: str) -> bool:
+    """Whether a dotted module name is the package or lies inside it."""
     return f"{name}.".startswith(f"{package}.")
 
 

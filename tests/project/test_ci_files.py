@@ -48,6 +48,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def git(folder, *commands):
+    """Run git with a test identity and without signing."""
     settings = "-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false"
     for each in commands:
         subprocess.run(["git", *f"{settings} {each}".split()], cwd=folder, check=True)

@@ -156,6 +156,7 @@ def selections(called):
 
 
 def is_selected(selection, file, marks):
+    """Whether a pytest selection includes a test with this file and these marks."""
     values = {name: name in marks.split() for name in ("slow", "long", "after_check")}
     return (
         any(map(file.is_relative_to, selection.paths))

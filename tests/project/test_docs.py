@@ -44,6 +44,7 @@ CALL = re.compile(r"(?:^|[\s(]|bin/)malachi-model ([^|;&<>#)\n]*)")
 
 
 def name_of(page: Path) -> str:
+    """The relative path of a page, without its suffix."""
     return page.relative_to(DOCS if DOCS in page.parents else ROOT).with_suffix("").as_posix()
 
 
@@ -121,6 +122,7 @@ def append(text: str, file: Path, class_name: str | None) -> None:
 
 
 def has_commands(page: Path) -> bool:
+    """Whether a page has a `console` block."""
     return any(kind == "console" for _, kind, _ in blocks_of(page))
 
 

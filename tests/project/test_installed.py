@@ -80,6 +80,7 @@ def there(tmp_path_factory, tmp_path):
 
 
 def assert_refused(done, words):
+    """Assert that a process ended with a usage error of one line that contains `words`."""
     assert (done.returncode, done.stdout) == (Exit.USAGE, ""), done.stderr
     assert [words in line for line in done.stderr.splitlines()] == [True], done.stderr
 

@@ -65,6 +65,7 @@ def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
 
 
 def unsupported(*_):
+    """Fail like a system call that the platform lacks."""
     raise OSError(errno.EOPNOTSUPP, "Operation not supported")
 
 

@@ -47,16 +47,19 @@ REPAIRED = rules_with(REPAIRS)
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path, monkeypatch):
+    """Give the test an empty cache folder."""
     monkeypatch.setenv("MALACHI_MODEL_CACHE", str(tmp_path))
 
 
 @cache
 @shared
 def result_of(step):
+    """The result of proving one step of the repaired protocol, with one segment."""
     return prove_step(step, REPAIRED, 1)
 
 
 def refuted_in(step, rules=REPAIRED, segments=1, replicas=3):
+    """The invariants that the proof of one step refutes. It stops at the first refutation."""
     laws = prove_step(step, rules, segments, replicas=replicas, stops_at_first=True)["laws"]
     return {each["law"] for each in laws if each["verdict"] == "refuted"}
 

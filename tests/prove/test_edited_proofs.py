@@ -25,10 +25,12 @@ GUIDE = (ROOT / "docs/guides/prove-a-change.md").read_text("utf-8")
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("proofs"))
 
 
 def news_after_edit(copy):
+    """Repeat the proof for the edits in the copied project, and return the result as JSON."""
     program = (
         "import json; from malachi_model.checker.commands.proofs import after_edit;"
         "print(json.dumps(after_edit.proof_after_edit(1).as_json()))"

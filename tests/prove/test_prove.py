@@ -54,11 +54,12 @@ if TYPE_CHECKING:
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let nothing be kept from test to test."""
+    """Give the test an empty cache folder."""
     monkeypatch.setenv("MALACHI_MODEL_CACHE", str(tmp_path))
 
 
 def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
+    """Run `prove`, and return its exit code and its validated JSON report."""
     code = run(["prove", *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("prove").validate(report)
@@ -170,7 +171,7 @@ def test_every_defect_that_the_proof_covers_has_a_known_refutation() -> None:
 
 
 def stage_with(stage: Obligation, more: Callable[[ProofStep], Claim]) -> Obligation:
-    """The same step, with one thing claimed of it."""
+    """The proof obligation with its claims replaced by the one that `more` makes."""
 
     def longer(draw: Draw) -> Iterable[ProofStep]:
         for taken in stage(draw):

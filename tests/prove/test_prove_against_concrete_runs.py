@@ -1,4 +1,4 @@
-"""Every function of the source on unknown integers, beside itself on known ones."""
+"""Each function of the frontend gives the same results on symbolic and concrete integers."""
 
 import json
 import random

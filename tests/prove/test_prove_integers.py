@@ -1,4 +1,4 @@
-"""Integers that nobody knows: what they answer, and what they refuse by name."""
+"""Symbolic integers: arithmetic, branching on comparisons, and unsupported operations."""
 
 import random
 

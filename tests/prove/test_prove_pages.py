@@ -135,7 +135,7 @@ def test_a_defect_of_pages_can_be_named_and_one_of_commits_cannot() -> None:
 
 
 def shelf_of(start: int, length: int, beyond: int) -> StoredSegment:
-    """A sealed segment that holds so many records, and more above its edge."""
+    """A sealed segment of `length` records, whose store has `beyond` more past the seal."""
     segment = Segment(
         RANGE, BROKERS, Offset(start), State.SEALED, Count(length), ByteSize(0), None, None
     )
@@ -173,7 +173,7 @@ def test_the_symbolic_store_answers_reads_like_the_concrete_store() -> None:
 
 
 def page_with(*skips: tuple[int, int]) -> Passage:
-    """A page that lists skips: each from an offset, so many."""
+    """A read whose page has these skips, each given as (first offset, count)."""
     found = tuple(
         Skip(RANGE, RANGE, Offset(first), Count(count), Origin.CURSOR, SourceOf.SELF)
         for first, count in skips

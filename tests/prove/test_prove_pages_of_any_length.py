@@ -1,4 +1,4 @@
-"""Pages of any length: each turn keeps the laws, and a page is its turns, one behind the other."""
+"""Pages of any length, by induction: each iteration of the read loop keeps the invariants."""
 
 import random
 from collections.abc import Callable, Mapping
@@ -32,7 +32,7 @@ BILLION = 1_000_000_000
 
 @dataclass(frozen=True)
 class Walk:
-    """A page so far, as the functions of a turn hand it on."""
+    """The partial page that one iteration of the read loop passes to the next."""
 
     cursor: Cursor
     records: tuple[Record, ...]
@@ -43,7 +43,7 @@ Change = Callable[[Walk, Walk], Walk]
 
 
 def in_turns(draw: Draw) -> tuple[object, object, int]:
-    """A page at once, the same turn by turn, and how many these are.
+    """Return a page read in one call, the same page read by iterations, and their number.
 
     The range and its ancestor have up to two segments each.
     """

@@ -106,7 +106,7 @@ RESTING: Mapping[str, tuple[str, str, int]] = {
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let nothing be kept from test to test."""
+    """Give the test an empty cache folder."""
     monkeypatch.setenv("MALACHI_MODEL_CACHE", str(tmp_path / "cache"))
 
 
@@ -124,6 +124,7 @@ def only(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
 
 
 def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
+    """Run `prove`, and return its exit code and its validated JSON report."""
     code = run(["prove", "--segments", "1", *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("prove").validate(report)

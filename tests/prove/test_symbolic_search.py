@@ -108,7 +108,7 @@ def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) 
 
 
 def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
-    """Every state of a world with these integers, each batch one value."""
+    """Every state that a concrete search reaches with these sizes of batches."""
     with symbolic_batches():
         run = Search(symbolic_model(model).with_values(values, is_counted=True), Limits())
         run.run()
@@ -119,7 +119,7 @@ def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
 
 
 def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
-    """The same out of the states with unknown integers, each where its region has these."""
+    """The states of a symbolic search whose constraints allow `values`, with those filled in."""
     chosen = symbolic_model(model)
     with symbolic_batches():
         run = SymbolicSearch(chosen.with_unknowns(), Regions(chosen.unknowns.domain()), Limits())
@@ -161,7 +161,7 @@ WORDS = ("records", "bytes")
 
 
 def restarting() -> Model:
-    """A frontend restarts while a batch of it is on its way."""
+    """A model in which a frontend restarts while its batch is in flight."""
     shared = World(batches=((), (1,)), segments=1, roll_at=0, refreshes=(0, 1), faults=0)
     return build_model("alike", replace(shared, restarts={"f2": 1}))
 
@@ -272,7 +272,7 @@ def test_symbolic_sums_with_the_same_terms_are_equal() -> None:
 
 
 def at_most(bound: int, name: str = "n") -> Atom:
-    """That an unknown is at most so much."""
+    """The constraint `name <= bound`."""
     return Atom(((name, 1),), "<=", bound)
 
 

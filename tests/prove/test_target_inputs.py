@@ -47,6 +47,7 @@ class New:
 
 
 def outcomes(read, **narrowed):
+    """The values that `read` returns over all symbolic instances of `New`."""
     explorer = Explorer()
 
     def run():

@@ -29,6 +29,7 @@ PROVE = ["prove", "--protocol", "target", "--jobs", "1"]
 
 
 def refuted_by(result):
+    """The entries of the refuted invariants in the result of an obligation."""
     return [law for law in result["laws"] if law["verdict"] == "refuted"]
 
 
@@ -168,6 +169,7 @@ def test_a_step_that_no_state_takes_is_not_proved(monkeypatch):
 
 
 def _impossible(scene):
+    """An obligation with a false assumption, so that it has no feasible path."""
     scene.assume(False)
     lemmas.conclude(scene)
 
@@ -179,6 +181,7 @@ def test_the_theorem_is_false_without_its_premise_on_lost_copies(monkeypatch):
 
 
 def _without_the_premise(scene):
+    """An obligation that claims durability without assuming that a majority of copies survives."""
     with pytest.MonkeyPatch.context() as patch:
         lemmas.conclude(scene)
         scene.claims.clear()
@@ -237,15 +240,18 @@ class PlainContents:
 
 
 def records_in(*pieces):
+    """Expand runs of records into single records, each as (source, index)."""
     return tuple((it.source, it.first + place) for it in pieces for place in range(it.length))
 
 
 def request_of(record):
+    """The request that wrote a record. In a segment, each two records share one."""
     source, place = record
     return source if isinstance(source, RequestId) else RequestId("p1", place // 2)
 
 
 def both_spans(dice):
+    """A random span in two forms: with plain tuples, and with the prover's compact records."""
     source = dice.choice([SegmentId(RangeId("t", 0), 0), RequestId("p1", dice.randrange(4))])
     start, piece = dice.randrange(6), Piece(source, dice.randrange(6), dice.randrange(5))
     records, contents = records_in(piece), PlainContents()

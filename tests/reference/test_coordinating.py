@@ -99,7 +99,7 @@ def answer(broker: Broker, end: int, size: int = 0) -> FenceAnswer:
 
 
 def seal(segment_id: SegmentId, length: int, size: int = 0) -> SealSegment:
-    """The seal that a plan holds."""
+    """The seal command that a coordinator's plan is expected to contain."""
     return SealSegment(segment_id, Count(length), ByteSize(size), NOW)
 
 
@@ -305,7 +305,7 @@ def test_a_copy_above_the_sealed_edge_is_to_be_cut_there() -> None:
 
 
 def expired(metadata: Metadata, age: int | None, size: int | None) -> Iterable[SegmentId]:
-    """What retention answers at time 100."""
+    """The segments that expire at time 100 under these limits of age and size."""
     policy = RetentionPolicy(
         None if age is None else Millis(age), None if size is None else ByteSize(size)
     )

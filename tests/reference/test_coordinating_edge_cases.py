@@ -1,4 +1,4 @@
-"""Retention where ranges, sizes and ids do not go together as one would think."""
+"""Retention with unusual sizes, and with segment ids that do not follow order or range."""
 
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import RetentionPolicy, retention_expired
@@ -26,7 +26,7 @@ def closed(range_id: RangeId, start: int, size: int | None) -> Segment:
 
 
 def expired(limit: int, segments: dict[SegmentId, Segment]) -> tuple[SegmentId, ...]:
-    """What retention answers where so many bytes may stay."""
+    """The segments that expire under a size limit of `limit` bytes."""
     policy = RetentionPolicy(max_bytes=ByteSize(limit))
     return retention_expired(Metadata(segments=Map(segments)), policy, NOW)
 

@@ -76,7 +76,7 @@ runs = st.lists(
 
 
 def cluster_of(count: int) -> Cluster:
-    """So many frontends over one control plane, nothing written."""
+    """An empty cluster with `count` frontends and one control plane."""
     cluster = Cluster()
     for _ in range(count):
         cluster.join()
@@ -84,7 +84,7 @@ def cluster_of(count: int) -> Cluster:
 
 
 def check(cluster: Cluster) -> None:
-    """What must hold after every step, read off the control plane and the logs."""
+    """Assert the invariants of the control plane and the logs that must hold after every step."""
     for _, listed in segments_by_range(cluster.control.metadata):
         edge = 0
         for place, (segment_id, segment) in enumerate(listed):

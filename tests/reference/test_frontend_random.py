@@ -73,7 +73,7 @@ calls = st.lists(
 def call(  # noqa: PLR0911 # one case for each call
     front: Frontend, counter: Counter, name: str, seq: int, number: int
 ) -> Frontend:
-    """Make one call, and tell the model."""
+    """Apply the named call to both the frontend and `counter`, a simple model of its offsets."""
     end = Offset(counter.starts.get(seq, 0) + number)
     match name:
         case "plan":
@@ -103,7 +103,7 @@ def call(  # noqa: PLR0911 # one case for each call
 
 
 def close(front: Frontend, counter: Counter, name: str, seq: int, number: int) -> Frontend:
-    """Make one of the calls that say where a segment ends, and tell the model."""
+    """Like `call`, for the calls that report where a segment ends."""
     segment_id = segment_of(seq)
     start = counter.starts.get(seq, 0)
     end = Offset(start + number)
@@ -161,7 +161,7 @@ orders = st.lists(st.tuples(st.sampled_from(COMMANDS), st.integers(0, 3)), min_s
 def order(  # noqa: PLR0911 # one case for each call
     front: Frontend, control: ControlPlane, name: str, number: int
 ) -> Frontend:
-    """One call that sends a command."""
+    """Make the named call, which sends a command. `number` selects its arguments."""
     ranges = sorted(metadata(front).ranges)
     range_id = ranges[number % len(ranges)]
     heads = sorted(front.heads.items())

@@ -1,4 +1,4 @@
-"""What a frontend takes over of the coordinators' commands."""
+"""How a frontend applies the coordinators' seals and replica moves to its own state."""
 
 from dataclasses import replace
 
@@ -58,7 +58,7 @@ def moved(segment_id: SegmentId, *replica_set: Broker) -> SetSegmentReplicas:
 
 
 def busy() -> Frontend:
-    """A frontend that writes the first segment and owes its roll."""
+    """A frontend that writes to the first segment, and awaits the fence of its pending roll."""
     return replace(
         frontend(opened(S0)),
         offsets=counting(9),

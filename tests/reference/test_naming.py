@@ -1,4 +1,4 @@
-"""Names and sizes that are of no use, whatever was sent in their place."""
+"""Invalid topic names, policy names and keyspace sizes are refused, whatever their type."""
 
 import pytest
 

@@ -42,7 +42,7 @@ LAST = (1 << 32) - 1
 
 
 def after(*told: Command) -> Metadata:
-    """What one vnode knows after commands that all take."""
+    """The metadata of one vnode after these commands, which must all succeed."""
     metadata = Metadata()
     for one in told:
         metadata, reply = apply(metadata, one)

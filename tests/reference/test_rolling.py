@@ -1,4 +1,4 @@
-"""Rolling: recording a seal or a fence's answer, and sitting down behind a seal."""
+"""Rolling: recording a seal or a fence's answer, and handling a refusal by a sealed segment."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""The segment store: a log with a latch, and batches that go to a majority."""
+"""The segment store: a log that can be fenced, and replication of batches to a majority."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -40,6 +40,7 @@ needs_elixir = pytest.mark.skipif(
 
 
 def in_checkout(folder, *command):
+    """Run a command in an Elixir project, in the test environment and with no repairs enabled."""
     environment = {**os.environ, "REPAIRS": "", "MIX_ENV": "test"}
     return subprocess.run(
         command,
@@ -67,6 +68,7 @@ def checkout(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def mix_test(checkout):
+    """Run the generated ExUnit tests."""
     return in_checkout(checkout, "mix", "test", "test/holes")
 
 

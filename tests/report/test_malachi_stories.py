@@ -29,6 +29,7 @@ def steps_of(*lines, **changes):
 
 
 def printed(capsys, *arguments):
+    """Run a command that must succeed, and return its output as one line."""
     assert run(list(arguments)) == 0
     return " ".join(capsys.readouterr().out.split())
 

@@ -28,11 +28,13 @@ PLANE = "control plane"
 
 
 def diagram_of_finding(name):
+    """The sequence diagram of a finding's counterexample."""
     model = finding_named(name).build()
     return diagram_of_trace(model, search(model).trace, hole_of(name))
 
 
 def arrows(step):
+    """The messages of a step in a diagram, as (sender, receiver, text)."""
     return [(it.sender, it.receiver, it.text) for it in step.messages if it.kind != "does"]
 
 

@@ -33,25 +33,30 @@ REQUEST = RequestId("p", 1)
 
 
 def opened(folder, role="store"):
+    """A context with a node that keeps its state in `folder`, without syncing."""
     first = first_state(role, "b1" if role == "store" else "v1", SETTINGS)
     return closing(Machine(Roles().step, first, Storage(folder, syncs=False)))
 
 
 def tell(machine, *messages):
+    """Deliver messages from f1 to a node, and return the messages that it sends."""
     return [it for _, it in machine.run([Delivery("f1", message, 0) for message in messages])]
 
 
 def fill(store):
+    """Start a store, and append `RECORDS` to it."""
     store.run([Start(DISK.id)])
     tell(store, m.Append(REQUEST, HEAD, RECORDS))
 
 
 def alter(file, old, new):
+    """Corrupt a file by replacing bytes in it."""
     assert old in file.read_bytes()
     file.write_bytes(file.read_bytes().replace(old, new))
 
 
 def add_segment(vnode):
+    """Make the vnode open a segment, and seal it with one record."""
     (probe,) = tell(vnode, m.OpenSegment(REQUEST, "t", None, frozenset()))
     (view,) = tell(vnode, m.Present(DISK, probe.proposal))
     head = view.topic.logs[HEAD.id.range_id].head

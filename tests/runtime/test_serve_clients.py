@@ -25,6 +25,7 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
+    """A cluster of real processes, which must exit cleanly and log nothing."""
     with ServedCluster(tmp_path_factory.mktemp("cluster")) as served:
         yield served
     assert (served.process.returncode, served.complaints()) == (0, [])
@@ -33,24 +34,29 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture
 def client(cluster):
+    """A client that is connected to the cluster."""
     with connect(cluster.address(), timeout=PATIENCE_SECONDS) as connected:
         yield connected
 
 
 @pytest.fixture
 def topic(client):
+    """The name of a newly created topic."""
     return client.create_topic(f"t{next(NUMBERS)}").topic
 
 
 def values(client, topic):
+    """Consume the topic, and return the values of its records."""
     return [record.value for record in client.consume(topic)]
 
 
 def line_of(**body):
+    """A line of the wire protocol, from a client to frontend f1."""
     return json.dumps({"src": "app", "dest": "f1", "body": body}).encode() + b"\n"
 
 
 def produce_line(topic, value):
+    """A produce request on the wire, always with the same client name and request number."""
     operation = {"type": "Produce", "topic": topic, "records": [{"value": value}]}
     return line_of(type="Request", request={"client": "app", "number": 1}, operation=operation)
 
@@ -64,6 +70,7 @@ def send(address, data):
 
 
 def replies(address, data):
+    """Send raw bytes to a node, and return the bodies of its replies."""
     with send(address, data) as lines:
         return [json.loads(line)["body"] for line in lines]
 

@@ -20,6 +20,7 @@ CORRECT, DEFECTIVE = re.findall(r"(?m)^malachi-model (conform live .*)", GUIDE)
 
 @pytest.fixture
 def live(tmp_path, monkeypatch, capsys):
+    """A function that runs a live test for one second, and returns exit code and output."""
     monkeypatch.chdir(ROOT)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
 

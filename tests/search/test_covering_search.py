@@ -103,6 +103,7 @@ class _Toy:
 
 
 def reached_plainly(toy):
+    """The history variables and node states that a plain breadth-first search reaches."""
     seen, queue = {toy.start}, [toy.start]
     for whole in queue:
         new = {*toy.plain_steps(whole).values()} - seen
@@ -112,10 +113,12 @@ def reached_plainly(toy):
 
 
 def values_of(graph, numbers):
+    """Look up the state of each node by its number."""
     return tuple(node.states[number] for node, number in zip(graph.nodes, numbers, strict=True))
 
 
 def reached(graph):
+    """The history variables and node states that the covering search reaches, one by one."""
     return {
         (state.ghost, values_of(graph, numbers))
         for state in Search(graph)
@@ -151,11 +154,15 @@ def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
 
 
 class _CountsArrivals(_Toy):
+    """A system with unbounded states: each node counts the events that it receives."""
+
     def step(self, _node, state, _event):
         return state + 1, 0
 
 
 class _CountsHops(_Toy):
+    """A system with unbounded messages: each hop nests the payload one level deeper."""
+
     def step(self, node, state, event):
         return state, self.bits([((node + 1) % 3, (event[1],))])
 

@@ -1,4 +1,4 @@
-"""Each way in which a model can deceive the search, and the complaint that it gets."""
+"""The audit reports each way in which a model can break the assumptions of the search."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -31,7 +31,7 @@ from tests.support.toy_models import diners, locked_box, relay
 
 @dataclass
 class Loose:
-    """A value that can change, though it hashes."""
+    """A value that is hashable but mutable."""
 
     inside: int
 
@@ -41,37 +41,37 @@ class Loose:
 
 @dataclass(frozen=True, slots=True)
 class Fixed:
-    """A value that holds another."""
+    """An immutable wrapper around any value."""
 
     inside: object
 
 
 @cache
 def cached() -> int:
-    """Answer a number that is remembered."""
+    """A memoised function."""
     return 1
 
 
 def type_name(value: object) -> str:
-    """Answer what a test calls a value: no address, no order of a set."""
+    """A pytest id for a value that is the same in every process."""
     if isinstance(value, Map):
         return "Map"  # which class that is depends on the release of Python
     return value if isinstance(value, str) else type(value).__name__
 
 
 def with_rule(rule: Callable[..., Sequence[Outcome]]) -> Model:
-    """Answer two counters and a step `s` over the left one, by a rule."""
+    """The toy model of two counters, plus a step `s` that applies `rule` to the left one."""
     steps = (*counters().steps, Step("s", "r", ("left",), ("left",), rule))
     return counters(steps=steps)
 
 
 def complaints(model: Model) -> set[tuple[str, str]]:
-    """Answer the kinds of complaint, with whom they are about."""
+    """The audit's complaints about a model, as (kind, culprit)."""
     return {(kind, who) for kind, who, _ in audit(model)}
 
 
 def texts(model: Model) -> str:
-    """Answer all that the audit says."""
+    """The text of all the audit's complaints about a model."""
     return "\n".join(text for _, _, text in audit(model))
 
 
@@ -86,7 +86,7 @@ def test_a_model_that_keeps_the_contract_gets_no_complaint(model: Model) -> None
 
 
 def spying() -> Model:
-    """Answer a model in which one rule reads what another has left outside of the state."""
+    """Return a model in which one rule reads what another has left outside of the state."""
     last = {"right": 0}
 
     def write(right: int) -> list[Outcome]:
@@ -184,7 +184,7 @@ def test_the_audit_reports_a_rule_that_depends_on_object_identity() -> None:
 
 
 def unordered(held: frozenset[str]) -> list[Outcome]:
-    """Answer an outcome for each member, in whatever order the set has."""
+    """Return an outcome for each member, in whatever order the set has."""
     return [Outcome(f"{name} goes", (held - {name},)) for name in held]
 
 
@@ -275,7 +275,7 @@ def test_the_audit_reports_equal_values_of_different_types(golden) -> None:
 
 
 def answering(answer: object, left: int) -> object:
-    """Answer anything."""
+    """A rule that returns `answer`, however malformed, in the initial state."""
     return answer if left == 0 else []
 
 
@@ -305,17 +305,17 @@ def test_the_audit_reports_a_label_that_is_not_a_string(golden) -> None:
 
 
 def failing(*_values: object) -> bool:
-    """Raise."""
+    """A predicate that raises."""
     raise LookupError("nowhere")
 
 
 def silent(*_values: object) -> bool:
-    """Answer neither yes nor no."""
+    """A predicate that returns None instead of a boolean."""
     return None
 
 
 def judged(holds: Callable[..., bool]) -> dict[str, dict[str, Any]]:
-    """Answer models' fields in which each kind of judge is the given one."""
+    """For each place where a model takes a predicate, the model fields that put `holds` there."""
     progress = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), holds)
     owed = replace(progress, reached=lambda _left: True, owed=holds)
     return {
@@ -357,7 +357,7 @@ def test_the_audit_reports_a_nondeterministic_invariant() -> None:
 
 
 def failing_rule(_left: int) -> list[Outcome]:
-    """Raise."""
+    """A rule that raises."""
     raise LookupError("nowhere")
 
 

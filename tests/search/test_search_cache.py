@@ -1,4 +1,4 @@
-"""Files that spare work: whose are read, and how they are written."""
+"""Cache files: which ones are trusted, and how they are written."""
 
 import os
 import pwd
@@ -13,7 +13,7 @@ from malachi_model.checker.search.cache import FOLDER_VARIABLE, cache_folder, re
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Let files lie in a folder of this test, which is the user's usual one."""
+    """Move the user's default cache folder into a temporary one, and return it."""
     monkeypatch.delenv(FOLDER_VARIABLE, raising=False)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     return tmp_path / "malachi-model"

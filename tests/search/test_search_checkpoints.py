@@ -29,7 +29,7 @@ WHOLE = (79_149, 411_228, 31)
 
 
 def options(folder: Path | None, **changes: object) -> Options:
-    """Answer options that go over to machine code early and keep checkpoints often."""
+    """Return options that go over to machine code early and keep checkpoints often."""
     basis = Options(
         engine="compiled", plain_states=2_500, checkpoint=folder, checkpoint_seconds=0.0
     )
@@ -37,7 +37,7 @@ def options(folder: Path | None, **changes: object) -> Options:
 
 
 def counts(report: Report) -> tuple[int, int, int]:
-    """Answer what a search counted."""
+    """Return what a search counted."""
     return report.states, report.transitions, report.depth
 
 
@@ -285,7 +285,7 @@ def test_an_interrupted_search_keeps_what_it_found(
 
 
 def interrupting(check: object) -> object:
-    """Answer a method that asks first whether somebody interrupts."""
+    """A replacement for `_finish_round` that first calls `check`, which may raise an interrupt."""
     from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - the method as it is now
 
     finish = Compiled._finish_round  # noqa: SLF001 - where an interrupt hurts most
@@ -298,7 +298,7 @@ def interrupting(check: object) -> object:
 
 
 def add(step: int, value: int) -> int:
-    """Answer a sum."""
+    """Return a sum."""
     return value + step
 
 

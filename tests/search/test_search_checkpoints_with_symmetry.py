@@ -22,17 +22,17 @@ OPTIONS = Options(engine="compiled", plain_states=100, checkpoint_seconds=0.0, s
 
 
 def kept(folder: Path, **changes: object) -> Options:
-    """Answer options that keep a checkpoint before every round."""
+    """Return options that keep a checkpoint before every round."""
     return replace(OPTIONS, checkpoint=folder, resume=True, **changes)
 
 
 def timeless(report: Report) -> Report:
-    """Answer a report but for how long it took."""
+    """The report with its duration set to zero, for comparisons."""
     return replace(report, seconds=0.0)
 
 
 def both_three(a: int, c: int) -> bool:
-    """Answer whether two counters are not both at 3."""
+    """Return whether two counters are not both at 3."""
     return (a, c) != (3, 3)
 
 

@@ -26,13 +26,13 @@ PLAIN = Options(engine="plain")
 
 
 def compiled(workers: int = 2, **changes: object) -> Options:
-    """Answer options that go over to machine code as early as can be."""
+    """Return options that go over to machine code as early as can be."""
     options = Options(engine="compiled", workers=workers, plain_states=20)
     return replace(options, **changes)
 
 
 def same(left: Report, right: Report) -> bool:
-    """Answer whether two searches found the same."""
+    """Whether two reports are equal, apart from their duration and engine."""
     keep = {"seconds": 0.0, "engine": ""}
     return replace(left, **keep) == replace(right, **keep)
 
@@ -62,7 +62,7 @@ def test_a_goal_that_is_reached_after_counting_ended_has_one_count_in_both_engin
 
 
 def never_both(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false where both counters stand at seven."""
+    """A step invariant that fails for a step from a state with both counters at 7."""
     return dict(before) != {"left": 7, "right": 7}
 
 
@@ -71,7 +71,7 @@ ACK = "AckBelowEnd"
 
 
 def defective() -> Model:
-    """Answer FenceCore with its defect, and the law that needs ten steps."""
+    """Return FenceCore with its defect, and the law that needs ten steps."""
     model = fencecore(2, 2, 2, has_defect=True)
     return replace(model, laws=tuple(law for law in model.laws if law.clause == ACK))
 
@@ -113,7 +113,7 @@ def test_fencecore_has_exactly_the_states_known_of_it(workers: int) -> None:
 
 
 def drawn(seed, idle=0):
-    """Steps that read and write random parts, with so many that are never taken in front."""
+    """A model with random steps, preceded by `idle` steps that are never enabled."""
     draw, names = random.Random(seed), "abcdef"
 
     def step(number):
@@ -171,7 +171,7 @@ def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
 
 
 def wide(parts: int, most: int) -> Model:
-    """Answer so many counters, of which one goes up at a time, far enough to need many bits."""
+    """A model of `parts` counters that rise to `most` in turn, so that a state needs many bits."""
 
     def up(value: int, gate: int) -> list[Outcome]:
         return [Outcome("up", (value + 1, gate))] if value < most else []

@@ -27,7 +27,7 @@ def helper(x, y):
 
 
 def expression(draw, depth=3):
-    """One whose value stays far below 64 bits, where Python and a processor agree."""
+    """The source of a random expression that cannot overflow 64 bits."""
     if not depth or draw.random() < 0.15:
         return draw.choice((*NAMES, "SMALL", f"({draw.randint(-9, 9)})"))
     form = draw.choice(FORMS)
@@ -35,6 +35,7 @@ def expression(draw, depth=3):
 
 
 def statements(draw, depth, *, is_in_loop=False):
+    """Yield the source lines of random statements, nested at most `depth` deep."""
     for _ in range(draw.randint(1, 3)):
         one, other = draw.sample(NAMES, 2)
         value, kind = f"({expression(draw)} & 0xFFF) - 999", draw.randrange(9 if depth else 5)
@@ -61,6 +62,7 @@ def statements(draw, depth, *, is_in_loop=False):
 
 
 def function(name, draw):
+    """The source of a random kernel that loads three variables, changes them and stores them."""
     lines = [
         "a, b, c = load(context, 0), load(context, 1), load(context, 2)",
         *statements(draw, 3),

@@ -1,4 +1,4 @@
-"""What a model may not be, and that a search says so instead of failing or holding idly."""
+"""An invalid model gets a clear error, instead of a crash or a vacuous pass."""
 
 import subprocess
 import sys
@@ -42,17 +42,17 @@ ENTRIES: dict[str, Callable[[Model], object]] = {
 
 
 def always(*_values: object) -> bool:
-    """Hold."""
+    """A predicate that is always true."""
     return True
 
 
 def never(*_values: object) -> bool:
-    """Break."""
+    """A predicate that is always false."""
     return False
 
 
 def still(*_values: object) -> list[Outcome]:
-    """Answer no outcome."""
+    """A rule that is never enabled."""
     return []
 
 
@@ -184,32 +184,32 @@ class Sore:
 
 
 def leaving(*_values: object) -> bool:
-    """Leave the program."""
+    """A predicate that raises `SystemExit`."""
     raise SystemExit(3)
 
 
 def with_rule(rule: Callable[..., Sequence[Outcome]]) -> Model:
-    """Answer two counters and a step `s` over the left one, by a rule."""
+    """The toy model of two counters, plus a step `s` that applies `rule` to the left one."""
     return counters(steps=(*counters().steps, Step("s", "r", ("left",), ("left",), rule)))
 
 
 def bare(_left: int) -> list[Outcome]:
-    """Answer an outcome whose value is in no tuple."""
+    """Return an outcome whose value is in no tuple."""
     return [Outcome("bare", 5)]
 
 
 def listed(_left: int) -> list[Outcome]:
-    """Answer an outcome whose values stand in a list."""
+    """Return an outcome whose values stand in a list."""
     return [Outcome("listed", [5])]
 
 
 def unhashed(_left: int) -> list[Outcome]:
-    """Answer a value that cannot be hashed."""
+    """Return a value that cannot be hashed."""
     return [Outcome("sore", (Sore("hash"),))]
 
 
 def uncompared(_left: int) -> list[Outcome]:
-    """Answer a value that cannot be compared."""
+    """Return a value that cannot be compared."""
     return [Outcome("sore", (Sore("eq"),))]
 
 
@@ -307,7 +307,7 @@ def test_a_keyboard_interrupt_is_not_reported_as_a_model_error() -> None:
 
 
 def hungry(most: int, left: int) -> list[Outcome]:
-    """Use up all memory once a counter is large."""
+    """A rule that counts up, and raises `MemoryError` at `most`."""
     if left >= most:
         raise MemoryError
     return [Outcome("up", (left + 1,))]

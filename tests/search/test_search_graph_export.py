@@ -38,7 +38,7 @@ from tests.support.toy_models import diners, relay
 
 
 def edges_of(graph: Graph) -> list[tuple[int, int, str]]:
-    """Answer the edges as tuples."""
+    """Return the edges as tuples."""
     return [(edge.source, edge.target, edge.label) for edge in graph.edges]
 
 
@@ -97,7 +97,7 @@ def test_a_projection_merges_states_that_agree_on_its_variables() -> None:
 
 
 def chooser() -> Model:
-    """Answer a model that decides in secret whether it will ever ring."""
+    """Return a model that decides in secret whether it will ever ring."""
 
     def decide(mind: str) -> list[Outcome]:
         return [
@@ -151,7 +151,7 @@ def simulates(
     arrows: Sequence[NumberedEdge],
     pairs: set[tuple[int, int]],
 ) -> bool:
-    """Answer whether each arrow of one node is matched by the other, by the definition."""
+    """Return whether each arrow of one node is matched by the other, by the definition."""
     for arrow in arrows:
         if arrow.source != left:
             continue
@@ -179,7 +179,7 @@ def simulates(
 
 
 def bisimilar(seen: Sequence[int], arrows: Sequence[NumberedEdge]) -> set[tuple[int, int]]:
-    """Answer the largest branching bisimulation, by taking pairs away until none has to go."""
+    """Return the largest branching bisimulation, by taking pairs away until none has to go."""
     pairs = {
         (left, right)
         for left, right in product(range(len(seen)), repeat=2)
@@ -256,7 +256,7 @@ def test_dot_shows_many_parts_in_a_tooltip_and_quotes_what_it_must() -> None:
 
 
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
-    """Let every scope name stand for one model."""
+    """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)
     monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
 

@@ -1,4 +1,4 @@
-"""Guards spare rules the values that they have no outcome for, and change nothing else."""
+"""A guard saves calls of a rule that is not enabled, and changes no result."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ from tests.support.search_models import counters
 
 
 def guarded(guard: Guard | None) -> Model:
-    """Answer two counters of which the left one goes up only where a guard lets it."""
+    """Return two counters of which the left one goes up only where a guard lets it."""
     model = counters()
     first, *others = model.steps
     return replace(model, steps=(replace(first, guard=guard), *others))

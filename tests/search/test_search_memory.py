@@ -27,12 +27,12 @@ from malachi_model.checker.search.explore import Options, search
 
 
 def rows_of(owner: Partition) -> set[tuple[int, ...]]:
-    """Answer the rows that an owner holds."""
+    """The packed states that a partition of the visited set holds."""
     return {tuple(owner.state_at(place)) for place in range(owner.count)}
 
 
 def taken_in(owner: Partition, size: int | None) -> Partition:
-    """Let an owner take in some thousands of rows of two words, many of them twice."""
+    """Add 10,000 random states with duplicates to a partition, in passes limited to `size`."""
     draw = random.Random(3)
     for _ in range(4):
         words = [

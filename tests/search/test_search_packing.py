@@ -1,4 +1,4 @@
-"""Rows as bits."""
+"""How the variables of a state are packed into the bits of a row of 64-bit words."""
 
 import pytest
 from hypothesis import given
@@ -10,7 +10,7 @@ COUNTS = st.lists(st.integers(min_value=1, max_value=5000), min_size=1, max_size
 
 
 def fields(layout: BitLayout) -> list[tuple[int, range]]:
-    """Answer the word and the bits of each part."""
+    """Return the word and the bits of each part."""
     return [
         (word, range(shift, shift + width))
         for word, shift, width in zip(layout.word, layout.shift, layout.width, strict=True)

@@ -1,4 +1,4 @@
-"""The plain search, held against a loop that interns and remembers nothing."""
+"""The search in plain Python, compared with a textbook search that caches nothing."""
 
 import os
 import subprocess
@@ -65,7 +65,7 @@ def test_a_law_that_the_initial_state_breaks_needs_no_step(golden) -> None:
 
 
 def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false for two against none."""
+    """A step invariant that fails for a step from left = 2, right = 0."""
     return dict(before) != {"left": 2, "right": 0}
 
 
@@ -93,7 +93,7 @@ def test_a_goal_that_no_state_reaches_fails_the_model(golden) -> None:
 
 
 def never(_left: int) -> list[Outcome]:
-    """Answer no outcome."""
+    """A rule that is never enabled."""
     return []
 
 
@@ -131,17 +131,17 @@ def test_a_search_says_how_far_it_is() -> None:
 
 
 def broken_rule(_left: int) -> list[Outcome]:
-    """Raise."""
+    """A rule that raises."""
     raise ZeroDivisionError("no")
 
 
 def short_rule(_left: int) -> list[Outcome]:
-    """Answer too few values."""
+    """A rule that returns too few values."""
     return [Outcome("short", ())]
 
 
 def list_rule(_left: int) -> list[Outcome]:
-    """Answer a value that cannot be hashed."""
+    """A rule that returns an unhashable value."""
     return [Outcome("a list", ([],))]
 
 

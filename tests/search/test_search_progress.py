@@ -1,4 +1,4 @@
-"""Progress goals and dead ends: what must stay possible, what must come, where a world rests."""
+"""Liveness and deadlocks: goals that must stay reachable, or must eventually be reached."""
 
 import random
 import time
@@ -25,13 +25,13 @@ from tests.support.toy_models import diners, locked_box, relay
 
 
 def told(report: Report) -> str:
-    """Answer the story of a report that has a trace."""
+    """The counterexample of a report, as text."""
     assert report.trace is not None
     return format_trace(report.trace)
 
 
 def verdicts(report: Report) -> dict[str, str]:
-    """Answer the verdict of each law."""
+    """Return the verdict of each law."""
     return {law.name: law.verdict for law in report.laws}
 
 
@@ -123,7 +123,7 @@ def test_the_name_of_a_step_makes_that_step_alone_fair() -> None:
 
 
 def posted_arrives(model: Model, fair: str) -> Model:
-    """Answer a relay that owes an arrival only once the letter is posted."""
+    """The model with one fair rule, and the goal that a letter arrives once it is posted."""
     goal = replace(
         model.progress[0],
         reads=("post", "receiver"),
@@ -220,7 +220,7 @@ def test_a_progress_goal_that_raises_is_named(golden) -> None:
 
 
 def trace_of(model: Model) -> Trace:
-    """Answer the trace of a model that breaks."""
+    """Return the trace of a model that breaks."""
     trace = search(model).trace
     assert trace is not None
     return trace
@@ -258,7 +258,7 @@ def test_an_unconfirmed_dead_end_or_unreachable_goal_is_an_internal_error(golden
 
 
 def random_model(seed: int) -> Model:
-    """Answer a model of six states with three steps that lead anywhere, two of them fair."""
+    """Return a model of six states with three steps that lead anywhere, two of them fair."""
     draw = random.Random(seed)
     table = {
         (step, state): [draw.randrange(6) for _ in range(draw.randrange(3))]
@@ -300,7 +300,7 @@ def random_model(seed: int) -> Model:
 
 
 def is_broken(model: Model, goal: ProgressGoal) -> bool:
-    """Answer whether a goal is broken, by trying every set of states a run may stay in."""
+    """Return whether a goal is broken, by trying every set of states a run may stay in."""
     moves = {
         (step, at): {int(outcome.label[3:]) for outcome in model.steps[step].rule(at)} - {at}
         for step in range(3)

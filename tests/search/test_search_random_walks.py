@@ -1,4 +1,4 @@
-"""Random walks: the same tomorrow, as long as one likes, and shrunk where they break a law."""
+"""Random walks are repeatable by their seed, and are shrunk if they violate an invariant."""
 
 import os
 import subprocess
@@ -25,13 +25,13 @@ from tests.support.toy_models import diners, relay
 
 
 def steps_of(report: WalkReport) -> list[str]:
-    """Answer the steps of the counterexample."""
+    """Return the steps of the counterexample."""
     assert report.trace is not None
     return [move.step for move in report.trace.moves]
 
 
 def climbing(law: Law) -> Model:
-    """Answer two counters that never swap, with a law: only one way leads to a high count."""
+    """Return two counters that never swap, with a law: only one way leads to a high count."""
     return counters(most=30, steps=counters(most=30).steps[:2], laws=(law,))
 
 
@@ -58,7 +58,7 @@ def test_a_walk_that_breaks_a_law_is_shrunk_to_a_shortest_run() -> None:
 
 
 def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false for two against none."""
+    """A step invariant that fails for a step from left = 2, right = 0."""
     return dict(before) != {"left": 2, "right": 0}
 
 
@@ -110,6 +110,7 @@ def test_no_single_move_of_a_shrunk_run_can_be_left_out() -> None:
 
 
 def _choices(model: Model, sentry: WalkMonitor, report: WalkReport) -> list[Choice]:
+    """Convert the report's trace into the (step, outcome) indices that replay it."""
     assert report.trace is not None
     path, names = AcyclicRun(sentry), [step.name for step in model.steps]
     for move in report.trace.moves:

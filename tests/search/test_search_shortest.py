@@ -12,13 +12,13 @@ from tests.support.toy_models import diners
 
 
 def first_of(model_trace: Trace | None) -> Trace:
-    """Answer a trace that is there."""
+    """Assert that there is a trace, and return it."""
     assert model_trace is not None
     return model_trace
 
 
 def steps_of(traces: tuple[Trace, ...]) -> list[list[str]]:
-    """Answer the steps of each trace."""
+    """Return the steps of each trace."""
     return [[move.step for move in trace.moves] for trace in traces]
 
 
@@ -57,7 +57,7 @@ def test_the_number_of_shortest_traces_is_limited_as_requested() -> None:
 
 
 def one_sided(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false for a swap of one against none."""
+    """A step invariant that fails for a step from a state with one counter at 1 and one at 0."""
     return {before["left"], before["right"]} != {0, 1}
 
 

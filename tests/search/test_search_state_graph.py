@@ -1,4 +1,4 @@
-"""Questions about graphs, asked of all edges at once, have the answers that networkx gives."""
+"""Reachability, components and shortest paths of the state graph agree with networkx."""
 
 import random
 import time
@@ -15,7 +15,7 @@ Graph = tuple["array[int]", "array[int]", bytearray, bytearray]
 
 
 def random_graph(seed: int) -> Graph:
-    """Answer starts and targets of a sparse graph, with a region and some other states."""
+    """Return starts and targets of a sparse graph, with a region and some other states."""
     draw = random.Random(seed)
     states = draw.randrange(2, 40)
     starts, targets = array("q", [0]), array("q")
@@ -29,7 +29,7 @@ def random_graph(seed: int) -> Graph:
 
 
 def drawn(starts, targets) -> nx.DiGraph:
-    """Answer the same graph for networkx."""
+    """Convert a graph from adjacency arrays to networkx."""
     graph = nx.DiGraph()
     graph.add_nodes_from(range(len(starts) - 1))
     for source in range(len(starts) - 1):

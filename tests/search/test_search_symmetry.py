@@ -33,17 +33,17 @@ def same(_part: str, value: Hashable) -> Hashable:
 
 
 def later(_part: str, value: Hashable) -> Hashable:
-    """Rename without an end."""
+    """An invalid renaming: it adds 1, so repeating it never returns to the original value."""
     return value + 1 if isinstance(value, int) and value else value
 
 
 def turned_about(_part: str, value: Hashable) -> Hashable:
-    """Rename 1 and 2, though neither part nor step tells them apart."""
+    """An invalid renaming that swaps the counter values 1 and 2."""
     return {1: 2, 2: 1}.get(value, value) if isinstance(value, int) else value
 
 
 def exchange(left: str, right: str) -> Symmetry:
-    """Answer the symmetry of two counters."""
+    """Return the symmetry of two counters."""
     return Symmetry(
         f"{left} and {right}",
         {left: right, right: left},
@@ -53,7 +53,7 @@ def exchange(left: str, right: str) -> Symmetry:
 
 
 def trio(most: int = 3, **changes: object) -> Model:
-    """Answer three counters that go up to a limit, any two of which may change places."""
+    """Return three counters that go up to a limit, any two of which may change places."""
 
     def up(value: int) -> list[Outcome]:
         return [Outcome(f"{value} goes up", (value + 1,))] if value < most else []
@@ -96,12 +96,12 @@ def test_three_interchangeable_processes_reduce_to_one_state_per_symmetry_class(
 
 
 def ordered(a: int, b: int) -> bool:
-    """Answer whether b is not two ahead of a: a law that is itself not symmetric."""
+    """Return whether b is not two ahead of a: a law that is itself not symmetric."""
     return b < a + 2
 
 
 def no_third(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false for b's third step."""
+    """A step invariant that fails when the counter b goes from 2 to 3."""
     return dict(before) != {"b": 2}
 
 
@@ -126,7 +126,7 @@ def test_a_law_that_breaks_anywhere_is_found_with_a_trace_as_short(model: Model)
 
 
 def limited(most: int, name: str) -> Step:
-    """Answer a step that goes up to a limit of its own."""
+    """Return a step that goes up to a limit of its own."""
 
     def up(value: int) -> list[Outcome]:
         return [Outcome("up", (value + 1,))] if value < most else []
@@ -135,7 +135,7 @@ def limited(most: int, name: str) -> Step:
 
 
 def colours(left: str, right: str) -> Symmetry:
-    """Answer the symmetry of two colours, which stand in values alone."""
+    """The symmetry that swaps two colours in all values, and renames no variable."""
     other = {left: right, right: left}
 
     def renamed(_part: str, value: Hashable) -> Hashable:
@@ -145,7 +145,7 @@ def colours(left: str, right: str) -> Symmetry:
 
 
 def dipped(name: str, *paints: str) -> Step:
-    """Answer a step that gives something with no colour yet any of these."""
+    """A step that gives an unpainted variable any one of these colours."""
 
     def dip(value: str | None) -> list[Outcome]:
         return [Outcome(f"{paint}", (paint,)) for paint in paints] if value is None else []
@@ -154,7 +154,7 @@ def dipped(name: str, *paints: str) -> Step:
 
 
 def painted(count: int = 3, **changes: object) -> Model:
-    """Answer things that are given any of three colours each, which nobody tells apart."""
+    """A model of `count` variables, each painted once in one of three interchangeable colours."""
     names = "abcdefghijkl"[:count]
     model = Model(
         name="painted",

@@ -24,29 +24,29 @@ PLAIN = Options(engine="plain", symmetry=True)
 
 
 def compiled(workers: int = 2, **changes: object) -> Options:
-    """Answer options that go over to machine code as early as can be."""
+    """Return options that go over to machine code as early as can be."""
     options = Options(engine="compiled", symmetry=True, workers=workers, plain_states=5)
     return replace(options, **changes)
 
 
 def same(left: Report, right: Report) -> bool:
-    """Answer whether two searches found the same."""
+    """Whether two reports are equal, apart from their duration and engine."""
     keep = {"seconds": 0.0, "engine": ""}
     return replace(left, **keep) == replace(right, **keep)
 
 
 def far(first: int, second: int) -> bool:
-    """Answer whether the second guest is done before the first one came: this names guests."""
+    """An asymmetric goal: the second guest is done before the first has arrived."""
     return (first, second) == (0, 2)
 
 
 def ordered(served: tuple[str, ...]) -> bool:
-    """Answer false where three were served in one order, which names guests too."""
+    """An asymmetric invariant that fails if the guests were served in the order c, a, b."""
     return served != ("c", "a", "b")
 
 
 def no_third(_step: Step, before: Parts, _after: Parts) -> bool:
-    """Answer false where b leaves after c, twice."""
+    """An asymmetric step invariant that fails once c, b and c have been served."""
     return before["served"] != ("c", "b", "c")
 
 

@@ -120,6 +120,7 @@ CHANGES = [
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
+    """The folder of an empty verdict cache. The test's toy modules are unloaded afterwards."""
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     monkeypatch.setattr(verdict_cache, "STARTED", float("inf"))
     monkeypatch.setattr(verdict_cache, "CHECKER", tmp_path)
@@ -129,12 +130,14 @@ def folder(tmp_path, monkeypatch):
 
 
 def module_of(text, name=NAME):
+    """Load source text as a module."""
     module = sys.modules[name] = ModuleType(name)
     exec(text, vars(module))  # noqa: S102 - the texts of this file
     return module
 
 
 def loaded(text):
+    """Load source text as a module, and return it with a verdict cache for its `rule`."""
     module = module_of(text)
     return module, VerdictCache(module.rule, (f"{NAME}.",), runner=RUNNER)
 
@@ -350,6 +353,7 @@ def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached,
 
 
 def files_in_the_key(runner):
+    """The source files that are hashed into the cache key for this runner module."""
     return {*reached_sources(ROOT / "checker", runner.__name__)}
 
 

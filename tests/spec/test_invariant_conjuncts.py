@@ -41,12 +41,12 @@ EQUIVALENT: dict[tuple[str, str], str] = {
 
 
 def title(case: Case) -> str:
-    """A case by its law and by what breaks it."""
+    """The pytest id of an example: its invariant, and the conjunct that it violates."""
     return f"{case.law.__name__}-{case.broken or 'holds'}"
 
 
 def is_noticed(law: Law, cases: Iterable[Case]) -> bool:
-    """Whether a case is judged otherwise than it says, or cannot be judged at all."""
+    """Whether a mutated invariant gives the wrong verdict on some example, or raises."""
     for case in cases:
         try:
             if case.holds(law) is bool(case.broken):

@@ -1,4 +1,4 @@
-"""No law holds idly: each is broken by a named defect, or by a change that has no number."""
+"""Every invariant can fail: some seeded defect violates it."""
 
 import re
 
@@ -32,7 +32,7 @@ COUNTED = [scope for scope in SCOPES if scope.is_counted]
 
 
 def names_of(model: Model) -> set[str]:
-    """The laws that judge a world."""
+    """The names of a model's state invariants and step invariants."""
     return {law.name for law in model.laws} | {law.name for law in model.step_laws}
 
 
@@ -108,5 +108,6 @@ def test_each_law_cites_a_clause_that_is_written_and_the_property_it_keeps(
 
 
 def _source(chapter: object) -> str:
+    """The source text of a module."""
     with open(str(getattr(chapter, "__file__", laws.__file__)), encoding="utf-8") as page:  # noqa: PTH123 - a module's own file
         return page.read()

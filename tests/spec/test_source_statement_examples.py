@@ -135,10 +135,12 @@ def cluster():
 
 
 def skipped(page):
+    """The skips of a page, as (first offset, count)."""
     return [(each.from_offset, each.offsets) for each in page.skips]
 
 
 def commit(offset):
+    """The command that commits this offset of the root range for the group "g"."""
     return CommitOffset("g", TOPIC, Map({ROOT: Cursor(0, offset)}))
 
 

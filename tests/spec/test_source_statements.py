@@ -21,11 +21,13 @@ HERE = Path(__file__).parents[1]
 
 
 def written_in(path):
+    """The names of the tests in a file."""
     return set(re.findall(r"^def (test_\w+)", path.read_text("utf-8"), re.MULTILINE))
 
 
 @cache
 def all_tests():
+    """The names of the tests in all files."""
     return set().union(*map(written_in, HERE.rglob("test_*.py")))
 
 

@@ -1,3 +1,5 @@
+"""The numbered rules of the specification: their form, their citations and their coverage."""
+
 import ast
 import re
 from collections import Counter
@@ -58,12 +60,14 @@ PROPERTIES = {f"S{number}" for number in range(1, 39)} | {f"P{number}" for numbe
 
 
 def refusal_names(kind: type[Refusal] = Refusal) -> Iterator[str]:
+    """Yield the name of every subclass of a refusal, recursively."""
     for refusal in kind.__subclasses__():
         yield refusal.name
         yield from refusal_names(refusal)
 
 
 def cited_in(folder: str) -> Iterator[tuple[str, Path]]:
+    """Yield each rule id that a file under the folder cites, with the path of that file."""
     for path in sorted((HOUSE / folder).rglob("*")):
         if path.suffix in {".py", ".json", ".md", ".toml", ".html"}:
             for citation in CITATION.findall(path.read_text(encoding="utf-8")):

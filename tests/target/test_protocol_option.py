@@ -12,6 +12,7 @@ from malachi_model.checker.support.exits import Exit
 @click.command()
 @options.protocol_options
 def chosen(repairs, is_target):
+    """A command body that only returns the protocol options it was given."""
     return repairs, is_target
 
 

@@ -54,6 +54,7 @@ class Documented(Cluster):
 
 
 def both(segment_max_bytes, retention):
+    """A cluster of the documented protocol and one of the target, with matching settings."""
     documented = Documented()
     documented.join(segment_max_bytes)
     bits = documented.control.metadata.topics[TOPIC].keyspace_size.bit_length() - 1

@@ -29,6 +29,7 @@ def table(heading):
 
 
 def names(cell):
+    """The names in backticks in a cell of a Markdown table."""
     return re.findall(r"`([\w-]+)`", cell)
 
 

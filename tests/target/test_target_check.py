@@ -39,6 +39,7 @@ def hasty(monkeypatch):
 
 
 def reported(capsys, *arguments):
+    """Run `check`, and return its exit code and its validated JSON report."""
     code = run(["check", *arguments, "--workers", "1", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("check").validate(report)

@@ -51,6 +51,7 @@ FENCES = to_all(Fence(HEAD))
 
 
 def in_racks(racks, min_domains=None):
+    """Settings that spread replicas by rack. With "aab", b1 and b2 are in rack a, b3 in rack b."""
     attributes = Map((f"b{number}", Map(rack=rack)) for number, rack in enumerate(racks, 1))
     return {"attributes": attributes, "default_policy": Policy("rack", min_domains)}
 

@@ -49,6 +49,7 @@ ROW = tuple(
 
 
 def reading_and_committing(cursor):
+    """A consume and a commit, both at this cursor."""
     return [Consume(ROOT, cursor, 5), Commit("g", ROOT, cursor)]
 
 

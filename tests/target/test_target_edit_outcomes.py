@@ -71,10 +71,12 @@ def record_fences(monkeypatch, tmp_path):
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("design"))
 
 
 def small_check(copy, *command, runs=15):
+    """Run a command through the program `SMALL_CHECK` in the copied project."""
     return subprocess.run(
         [sys.executable, "-c", SMALL_CHECK, str(runs), *command, "--format", "json"],
         cwd=copy.root,
@@ -86,6 +88,7 @@ def small_check(copy, *command, runs=15):
 
 
 def reported(capsys, *options, command=CHECK):
+    """Run `check`, and return its exit code and the `edit` field of its validated JSON report."""
     code = run([*command, *options, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("check").validate(report)

@@ -22,6 +22,7 @@ from tests.support.target_stage import Stage
 
 
 def go_on(layout, actions, seed):
+    """Replay the actions, and continue the run at random."""
     dice = Dice(seed)
     mix = draw_mix(dice, dice.choice(FOCUSES), layout)
     return guided_runs.go_on(Player(layout), actions, dice, mix)

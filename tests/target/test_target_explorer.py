@@ -18,6 +18,7 @@ from malachi_model.checker.tools.explorer.terminal import box_lines
 
 
 def ask(link, **request):
+    """Request the explorer's screen for a link."""
     return handle_request(ScreenRequest(link, **request))
 
 
@@ -30,6 +31,7 @@ def choose(screen, *words):
 
 
 def picture(screen, side=0):
+    """The picture of the cluster on an explorer screen, as text."""
     return "\n".join(box_lines(screen.sides[side].picture))
 
 
@@ -42,6 +44,7 @@ def test_a_record_outlives_the_disk_of_its_primary():
 
 
 def after_losing(*brokers):
+    """The explorer's screen after a record is produced and these brokers lose their disks."""
     losses = (f"{each} loses its disk" for each in brokers)
     return choose(ask("target"), "produce", "all messages", *losses)
 

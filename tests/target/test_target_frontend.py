@@ -85,10 +85,12 @@ FETCH = [Send("v1", Fetch(P, "t", S0))]
 
 
 def opening(*suspects, request=P, ticks=0):
+    """The messages expected when the frontend asks the vnode to open a segment."""
     return [Send("v1", OpenSegment(request, "t", b"k", frozenset(suspects), ticks))]
 
 
 def appending(head, request=P):
+    """The messages expected when the frontend sends `BATCH` to the primary."""
     return [Send("b1", Append(request, head, BATCH.records))]
 
 

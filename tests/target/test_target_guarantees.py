@@ -23,6 +23,7 @@ from tests.support.target_stage import Stage
 
 
 def run_with_a_lost_large_tail():
+    """A run in which the records that would heal a lost disk are held back in the network."""
     stage = Stage()
     stage.produce("a" * SMALL_TAIL_BYTES)
     stage.do(LoseDisk(stage.segment().primary.broker))

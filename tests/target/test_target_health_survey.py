@@ -41,6 +41,7 @@ REPLACED = Membership(Map({B4: Map()}), frozenset({"b3"}))
 
 
 def audited(*segments, **changes):
+    """The vnode's answer in a health check, listing these segments."""
     return replace(Audited(P, "v1", frozenset({"v1"}), Membership(), DISKS, segments), **changes)
 
 
@@ -97,6 +98,7 @@ def test_a_copy_has_to_be_sound_and_to_reach_its_seal(segment, held, reasons):
 
 
 def waiting_for_a_short_copy():
+    """A frontend whose health check has found that b3 lacks the last record of a segment."""
     node = working_on(CheckHealth())
     node.gets(audited(sealed(12)))
     for disk in (B1, B2):

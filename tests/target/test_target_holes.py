@@ -45,6 +45,7 @@ def test_every_known_hole_has_a_situation():
 
 @situation(brokers=5)
 def refused_command(stage):
+    """Two frontends race to open a segment on different brokers. Both write to the same one."""
     stage.tick("f1", suspects=["b1", "b2"])
     stage.tick("f2", suspects=["b4", "b5"])
     first = stage.begin(batch("a"), "f1", hold=kind("OpenSegment"))
@@ -56,6 +57,7 @@ def refused_command(stage):
 
 @situation(default_policy=KEEP_NOTHING)
 def expired_range(stage):
+    """All segments of a range expire, and the frontend restarts. Offsets still continue."""
     stage.produce("a")
     _, _, caught_up = stage.stream()
     stage.roll()
@@ -68,6 +70,7 @@ def expired_range(stage):
 
 @situation()
 def uncommitted_read(stage):
+    """A record reaches only the primary, which then stops. No consumer has seen that record."""
     stage.produce("a")
     stage.begin(batch("b"), lose=kind("Replicate"))
     assert stage.values("f2") == ["a"]
@@ -78,6 +81,7 @@ def uncommitted_read(stage):
 
 @situation()
 def stale_end(stage):
+    """One frontend appends and splits. The other still serves every record."""
     stage.produce("a", "f2")
     stage.produce("b", "f1")
     stage.ask(SplitRange(ROOT), "f1")
@@ -86,6 +90,7 @@ def stale_end(stage):
 
 @situation()
 def closed_head(stage):
+    """A frontend writes to a segment that another has sealed. The batch goes to the next one."""
     stage.produce("a", "f1")
     stage.roll("f2")
     request = stage.begin(batch("b"), "f1")
@@ -94,6 +99,7 @@ def closed_head(stage):
 
 @situation()
 def recreated_topic(stage):
+    """A topic is deleted and created again. Old cursors and commits do not apply to it."""
     stage.produce("a", "f1")
     stage.ask(Commit("g", ROOT, Cursor(0, 1)))
     stage.ask(DeleteTopic("t"), "f2")
@@ -105,6 +111,7 @@ def recreated_topic(stage):
 
 @situation(policies=Map(x=Policy(), y=Policy()))
 def stale_replay(stage):
+    """A policy change is retried after a newer one. The newer policy stays."""
     first = stage.begin(BindTopicPolicy("t", "x"), "f1", hold=kind("Decided"))
     assert stage.ask(BindTopicPolicy("t", "y"), "f2") == Ok()
     stage.tick("f1")
@@ -115,6 +122,7 @@ def stale_replay(stage):
 
 @situation()
 def late_message(stage):
+    """Answers to a fence arrive after the next segment has opened. No record is hidden."""
     stage.produce("a")
     stage.begin(Roll(ROOT), "f1", hold=kind("Fenced", to="f1"))
     stage.produce("b", "f2")
@@ -125,6 +133,7 @@ def late_message(stage):
 
 @situation()
 def returning_primary(stage):
+    """A failover is abandoned after fencing the followers. The segment is still sealed."""
     stage.produce("a")
     primary = stage.brokers()[0]
     stage.coordinate(2, suspects=[primary], lose=either(kind("Fenced"), kind(None, to=primary)))
@@ -136,6 +145,7 @@ def returning_primary(stage):
 
 @situation(default_policy=KEEP_NOTHING)
 def forgotten_fence(stage):
+    """A frontend writes to a segment that has expired. The batch is not acknowledged."""
     stage.produce("a", "f1")
     stage.roll("f2")
     stage.coordinate()
@@ -146,6 +156,7 @@ def forgotten_fence(stage):
 
 @situation()
 def split_ids(stage):
+    """Two frontends split different ranges at once. Each reports the ids that it really got."""
     lower, upper = stage.ask(SplitRange(ROOT)).range_ids
     first = stage.begin(SplitRange(lower), "f1", hold=kind("Operate"))
     second = stage.ask(SplitRange(upper), "f2")
@@ -156,6 +167,7 @@ def split_ids(stage):
 
 @situation(brokers=5)
 def moved_head(stage):
+    """The followers of an active segment are suspected. They move only after its seal."""
     stage.produce("a")
     head = stage.segment()
     stage.coordinate(suspects=stage.brokers()[1:])
@@ -167,6 +179,7 @@ def moved_head(stage):
 
 @situation()
 def unread_vnode(stage):
+    """A topic moves to an unreachable vnode. A produce is unavailable until that one answers."""
     stage.produce("a")
     stage.ask(AddVnode("v2"), "f2")
     stage.tick("f1")
@@ -176,6 +189,7 @@ def unread_vnode(stage):
 
 @situation(default_policy=KEEP_NOTHING)
 def unanswered_removal(stage):
+    """Orders to delete expired copies are lost. A restarted coordinator still deletes them."""
     stage.produce("a")
     stage.roll()
     stage.coordinate(lose=kind("Remove"))
@@ -187,6 +201,7 @@ def unanswered_removal(stage):
 
 @situation()
 def older_read(stage):
+    """Old metadata arrives after a roll. The waiting batch still goes to the new segment."""
     stage.produce("a", "f2")
     late = stage.begin(batch("c"), "f1", hold=kind("View"))
     stage.roll("f2")
@@ -198,6 +213,7 @@ def older_read(stage):
 
 @situation(segment_max_age_ms=10)
 def partial_view(stage):
+    """A frontend reads a range that another began. It gets every record, and no skip."""
     stage.produce("a", "f2")
     stage.coordinate()
     stage.produce("b", "f1")
@@ -207,6 +223,7 @@ def partial_view(stage):
 
 @situation(brokers=6)
 def missing_copy(stage):
+    """A read arrives after the replicas have moved. It is retried, and returns the record."""
     stage.produce("a")
     stage.roll()
     read = stage.begin(Consume(ROOT, START, 9), hold=kind("Read"))
@@ -219,6 +236,7 @@ def missing_copy(stage):
 
 @situation()
 def counter_off_edge(stage):
+    """A failover drops an unreplicated record. The next record follows the seal without a gap."""
     stage.produce("a")
     stage.begin(batch("lost"), "f2", lose=kind("Replicate"))
     stage.do(Restart("f2"))
@@ -229,6 +247,7 @@ def counter_off_edge(stage):
 
 @situation(brokers=5)
 def late_move(stage):
+    """A replica move arrives after a newer one. It is ignored."""
     stage.produce("a")
     stage.roll()
     leaving = stage.brokers()[0]
@@ -256,6 +275,7 @@ def no_majority(stage):
 
 @situation()
 def thin_tail(stage):
+    """A seal includes a record that only the primary had. It survives the primary's death."""
     stage.produce("a")
     stage.begin(batch("b"), "f2", lose=kind("Replicate"))
     primary, _, unreached = stage.brokers()
@@ -267,6 +287,7 @@ def thin_tail(stage):
 
 @situation()
 def dead_replica(stage):
+    """The first replica of a sealed segment stops. Another replica serves the read."""
     stage.produce("a")
     stage.roll()
     stage.do(Stop(stage.brokers()[0]))
@@ -275,6 +296,7 @@ def dead_replica(stage):
 
 @situation()
 def low_horizon(stage):
+    """Nodes restart while the only live follower lags. All acknowledged records are served."""
     stage.produce("a")
     _, holder, behind = stage.brokers()
     stage.produce("b", lose=kind("Replicate", to=behind))
@@ -286,6 +308,7 @@ def low_horizon(stage):
 
 @situation()
 def late_deletion(stage):
+    """A deletion arrives after the topic was created again. The new topic keeps its records."""
     assert stage.ask(DeleteTopic("t"), hold=kind("Operate")) == Unavailable()
     stage.ask(DeleteTopic("t"))
     stage.ask(CreateTopic("t", 2))
@@ -296,6 +319,7 @@ def late_deletion(stage):
 
 @situation(policies=Map(x=KEEP_NOTHING, y=Policy()))
 def late_binding(stage):
+    """A policy change that timed out arrives after a newer one. The newer policy stays."""
     assert stage.ask(BindTopicPolicy("t", "x"), hold=kind("Operate")) == Unavailable()
     assert stage.ask(BindTopicPolicy("t", "y")) == Ok()
     stage.release()
@@ -304,6 +328,7 @@ def late_binding(stage):
 
 @situation(brokers=4)
 def late_removal(stage):
+    """An order to delete a copy arrives after the replica has moved back. The copy stays."""
     stage.produce("a")
     stage.roll()
     returning, other, _ = stage.brokers()
@@ -318,6 +343,7 @@ def late_removal(stage):
 
 @situation()
 def late_wipe(stage):
+    """Orders to delete an old topic's copies arrive late. The new topic keeps its records."""
     stage.produce("a", "f1")
     primary = stage.brokers()[0]
     stage.ask(DeleteTopic("t"), "f2", lose=kind("Fence", to=primary))
@@ -332,6 +358,7 @@ def late_wipe(stage):
 
 
 def records_on_disks(stage):
+    """The number of records in all copies on all stores."""
     stores = stage.truth.stores.values()
     return sum(len(copy.span.records) for store in stores for copy in store.copies.values())
 

@@ -62,6 +62,7 @@ def todays_liveness(monkeypatch):
 
 
 def runs_with(fault, revision):
+    """Yield four liveness runs of a revision, in the situation that exposes the named fault."""
     layout, dead, option, _ = FAULTS[fault]
     layout = replace(layout, coordinators=("c1",), revision=revision)
     deaths = [Stop(broker, is_final=True) for broker in dead]

@@ -47,6 +47,7 @@ REPLACED = replace(JOINED, retired=frozenset({"b1"}))
 
 
 def results(node, *changes):
+    """Send membership changes to a vnode, and return the result of each."""
     messages = [Forward(RequestId("o", number), each) for number, each in enumerate(changes)]
     return [answer(node, message).result for message in messages]
 

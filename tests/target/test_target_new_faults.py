@@ -25,11 +25,13 @@ class ResetLinks:
 
 
 def inject_between_messages(kind, _monkeypatch):
+    """Inject one kind of fault through the generator that draws single actions."""
     dice, layout, mix = draw_run(0)
     Drawer(dice, Player(layout), mix)._fault(kind)  # noqa: SLF001 - a run seldom draws it
 
 
 def inject_in_an_episode(kind, monkeypatch):
+    """Inject one kind of fault through the generator of episodes, at a broker and a frontend."""
     monkeypatch.setattr(episodes, "FAULTS", (kind,))
     monkeypatch.setattr(episodes, "FAVOURED_FAULTS", ())
     dice, layout, mix = draw_run(0)

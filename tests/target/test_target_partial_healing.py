@@ -40,6 +40,7 @@ def cut_to(node, segment, records):
 
 
 def length_of(node, segment):
+    """How many records of the segment a store has."""
     copy = node.copies.get(segment.id)
     return 0 if copy is None else len(copy.span.records)
 
@@ -53,6 +54,7 @@ def in_chunks(node, event):
 
 
 def stopping_after_a_chunk(node, event):
+    """A faulty store that accepts the first chunk of healing, and ignores the rest."""
     tail = healing_tail(event)
     return (node, ()) if tail and length_of(node, tail.segment) else in_chunks(node, event)
 
@@ -90,6 +92,7 @@ def starting_over(node, event):
 
 
 def with_a_damaged_copy(roles, **settings):
+    """A cluster with one sealed segment, whose copy on a follower is damaged."""
     stage = Stage(small_layout(**settings), roles)
     for number in range(RECORDS):
         stage.produce(str(number))

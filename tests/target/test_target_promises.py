@@ -84,6 +84,7 @@ def test_revision_1_is_excused_only_from_invariants_that_exist():
 
 
 def divided_batch():
+    """Split the range and produce a batch with many keys. Return the cluster and the parts."""
     stage = Stage()
     stage.ask(SplitRange(ROOT))
     return stage, stage.ask(MANY_KEYS).parts
@@ -311,6 +312,7 @@ def test_a_health_check_that_never_reports_healthy_is_a_violation():
 
 
 def spare_of(stage):
+    """The one broker that is not a replica of the segment."""
     (spare,) = set(stage.network.layout.brokers) - set(stage.brokers())
     return spare
 
@@ -369,12 +371,14 @@ def test_the_sweep_is_not_blamed_for_losses_while_its_order_is_under_way():
 
 
 def short_absence(stage):
+    """Seal a segment, and suspect one of its brokers for seven rounds of the coordinator."""
     stage.produce("a")
     stage.roll()
     stage.coordinate(7, suspects=stage.brokers()[:1])
 
 
 def three_producers(stage):
+    """Start three produces, and hold back the followers' confirmations."""
     for value in "abc":
         stage.begin(batch(value), hold=kind("Holds"))
 

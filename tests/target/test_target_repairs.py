@@ -22,6 +22,7 @@ def deliver_all(cluster):
 
 
 def play_round(cluster, suspects_of=None):
+    """Tick each live node and deliver all messages. `suspects_of` adds false suspicions."""
     for node in ("c1", "v1", *cluster.frontends, *cluster.brokers):
         if node not in cluster.stopped:
             stopped = [each for each in cluster.brokers if each in cluster.stopped]
@@ -38,6 +39,7 @@ def is_acknowledged(request):
 
 
 def can_write(cluster):
+    """Whether the cluster can open a new segment and store a record in it."""
     cluster.roll("t")
     try:
         cluster.produce("t", b"more")
@@ -47,6 +49,7 @@ def can_write(cluster):
 
 
 def records_survive_a_paused_coordinator(check_invariants=False):
+    """Whether records survive a coordinator that slept through a change to longer retention."""
     an_hour = Policy(retention=RetentionPolicy(max_age_ms=HOUR))
     policies = {"forever": Policy()}
     cluster = Cluster(policy=an_hour, policies=policies, check_invariants=check_invariants)
@@ -122,6 +125,7 @@ def nobody_in_a_crowd_times_out(frontends=("f1",) * 3 + ("f2",) * 3, slower=None
 
 
 def writes_go_on_after_retirements_beside_dead_brokers():
+    """Whether writes work after attempts to retire two of the three live brokers."""
     cluster = Cluster(brokers=5, frontends=1)
     cluster.create_topic("t")
     cluster.stop("b4")
@@ -134,6 +138,7 @@ def writes_go_on_after_retirements_beside_dead_brokers():
 
 
 def writes_go_on_after_an_attempt_to_retire_a_whole_rack():
+    """Whether writes work after an attempt to retire the only broker of a required rack."""
     cluster = Cluster(brokers=4, racks="aabc", policy=Policy("rack", 3))
     cluster.create_topic("t")
     with suppress(RequestError):
@@ -142,6 +147,7 @@ def writes_go_on_after_an_attempt_to_retire_a_whole_rack():
 
 
 def a_spare_broker_does_not_stop_writes(racks, needed, *stopped):
+    """Whether a produce succeeds with some brokers stopped, if `needed` racks are required."""
     cluster = Cluster(brokers=len(racks), racks=racks, policy=Policy("rack", needed))
     cluster.create_topic("t")
     for broker in stopped:
@@ -154,6 +160,7 @@ def a_spare_broker_does_not_stop_writes(racks, needed, *stopped):
 
 
 def a_false_suspicion_beside_a_dead_rack_does_not_stop_writes():
+    """Whether writes work with one required rack dead and another falsely suspected."""
     cluster = Cluster(brokers=4, racks="abca", policy=Policy("rack", 3))
     cluster.create_topic("t")
     cluster.stop("b3")
@@ -163,6 +170,7 @@ def a_false_suspicion_beside_a_dead_rack_does_not_stop_writes():
 
 
 def a_late_move_keeps_the_racks_of_a_new_policy():
+    """Whether a move that was planned under an old policy leaves the racks that a new one needs."""
     policies = {"hard": Policy("rack", 3)}
     cluster = Cluster(brokers=4, racks="aabc", policy=Policy("rack"), policies=policies, grace=0)
     cluster.create_topic("t")
@@ -177,6 +185,7 @@ def a_late_move_keeps_the_racks_of_a_new_policy():
 
 
 def a_restarted_frontend_cannot_retire_beside_dead_brokers():
+    """Whether writes survive retirements through a frontend that forgot which brokers are dead."""
     cluster = Cluster(brokers=5, frontends=1)
     cluster.create_topic("t")
     cluster.stop("b4")
@@ -192,6 +201,7 @@ def a_restarted_frontend_cannot_retire_beside_dead_brokers():
 
 
 def comes_to_rest_although_one_node_suspects_a_rack(node):
+    """Whether segments stop rolling although this node keeps suspecting a healthy rack."""
     cluster = Cluster(brokers=4, frontends=1, racks="aabc", policy=Policy("rack"), grace=2)
     cluster.create_topic("t")
     for _ in range(30):

@@ -59,6 +59,7 @@ each_frozen_revision = pytest.mark.parametrize("revision", REVISIONS[:-1])
 
 
 def released_file(name):
+    """The text of a file in the archive of the release."""
     with tarfile.open(DATA / RELEASE / "files.tgz") as archive:
         (member,) = (each for each in archive if each.name.removeprefix("./") == name)
         return archive.extractfile(member).read().decode()
@@ -182,6 +183,7 @@ def test_revision_1_has_exactly_the_released_messages_and_fields():
 
 
 def case_with(folder, old, new):
+    """Write a released case with `old` replaced by `new`, and return its path."""
     text = released_file("one-record.toml")
     assert old in text
     (folder / "case.toml").write_text(text.replace(old, new, 1), "utf-8")

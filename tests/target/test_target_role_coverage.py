@@ -24,6 +24,7 @@ ONE_BROKER = Bounds(brokers=1, replicas=1, repeats=True, most_segments=1)
 
 
 def functions_reached(**settings):
+    """The functions of the roles in which a search with one broker reaches some branch."""
     reached = role_coverage.reached_in("mine", replace(ONE_BROKER, **settings))
     return {each.function for each in role_coverage.all_outcomes() if each.name in reached}
 

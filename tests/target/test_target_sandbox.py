@@ -10,12 +10,14 @@ from tests.target.test_target_explorer import ask
 
 
 def opened():
+    """The explorer's sandbox, after its stored opening steps."""
     walk = TargetWalk(open_target(SANDBOX, ""), SPECIFIED)
     walk.take_stored_run()
     return walk
 
 
 def pick(walk, words):
+    """Take the first offered step whose label contains `words`."""
     walk.take(next(choice.token for choice in walk.choices() if words in choice.label))
 
 
@@ -28,15 +30,18 @@ def go_on(walk, requests):
 
 
 def answered(walk, client, kind):
+    """The client's calls whose result has the type `kind`."""
     calls = walk.player.truth.calls.values()
     return [it for it in calls if it.request.client == client and isinstance(it.result, kind)]
 
 
 def acknowledged(walk):
+    """The values that were acknowledged to the sandbox's producer."""
     return [call.operation.records[0].value for call in answered(walk, PRODUCER, Placement)]
 
 
 def consumed(walk):
+    """The values that the sandbox's consumer has received."""
     return [
         record.value for call in answered(walk, CONSUMER, Page) for record in call.result.records
     ]

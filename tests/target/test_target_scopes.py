@@ -31,21 +31,25 @@ ROLLED = replace(ALONE, requests=(*ALONE.requests, "p1 asks f1 to roll t/r0"))
 
 
 def bounds(name, **changes):
+    """The bounds of a named scope, with some of them changed."""
     return replace(bounds_of(name, scope_entries()), **changes)
 
 
 def counterexample(limits, roles=Roles(), invariants=SAFETY):
+    """Search a scope, and return its model and its counterexample, which may be None."""
     model = build_model("test", limits, roles, invariants)
     return model, search(model, options=Options(workers=1)).trace
 
 
 def store_that_keeps_its_disk_id(node, event):
+    """A faulty store that reuses the id of its first disk after losing that disk."""
     if isinstance(event, Start) and node.disk.id == store.BLANK:
         return replace(node, disk=Disk(node.disk.broker, 0)), ()
     return store.step(node, event)
 
 
 def store_that_tells_the_next_offset(node, event):
+    """A faulty store that acknowledges each batch with an offset that is one too high."""
     node, sends = store.step(node, event)
     return node, tuple(
         Send(to, replace(it, offset=it.offset + 1) if isinstance(it, Stored) else it)
@@ -54,6 +58,7 @@ def store_that_tells_the_next_offset(node, event):
 
 
 def store_that_stores_a_batch_again(node, event):
+    """A faulty store that duplicates its only record when another append arrives."""
     if isinstance(event, Delivery) and isinstance(append := event.message, Append):
         copy = node.copies.get(append.segment.id)
         if copy is not None and len(copy.span.records) == 1:
@@ -64,6 +69,7 @@ def store_that_stores_a_batch_again(node, event):
 
 
 def vnode_that_joins_again(node, event):
+    """A faulty vnode that accepts a repeated handover as if it were the first."""
     if isinstance(event, Delivery) and isinstance(event.message, Handover):
         node = replace(node, ring=frozenset())
     return vnode.step(node, event)

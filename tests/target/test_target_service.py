@@ -1,4 +1,4 @@
-"""When service is due, and what it leaves free."""
+"""When the target must be live, and which choices liveness leaves to an implementation."""
 
 from dataclasses import replace
 
@@ -35,6 +35,7 @@ UNSERVED = {"every_valid_request_succeeds"}
 
 
 def served(stage, **plan):
+    """Replay the stage's script, then check liveness. Return the run."""
     return play_script(stage.network.layout, [*stage.script, Serve(0, ("t",), **plan)])
 
 
@@ -50,6 +51,7 @@ def two_dead_brokers():
 
 
 def head_on_replaced_disks():
+    """A cluster in which a produce begins just after two of three disks were replaced."""
     stage = Stage()
     stage.do(LoseDisk("b1"))
     stage.do(LoseDisk("b2"))

@@ -21,6 +21,7 @@ from tests.support.target_values import B2, HEAD, S0, SETTINGS, SIZE, Node, P, Q
 
 
 def record_of(size):
+    """A span with one record of `size` bytes, at offset 10."""
     return Span(10, (Record(b"k", b"v" * (size - SIZE + 1)),), (P,))
 
 
@@ -29,10 +30,12 @@ ASK = SendTail(HEAD, 10, "b3")
 
 
 def holding(records, status=Status.FENCED):
+    """The store b2 with these records in its copy of the segment."""
     return Node(store.step, Store(SETTINGS, B2, Map({S0: Copy(records, records.size, status)})))
 
 
 def reminder(segment=HEAD, asker="f1"):
+    """The empty `Tail` that a store sends instead of repeating a large transfer."""
     return Tail(segment, Span(11), asker, is_reminder=True)
 
 

@@ -40,11 +40,13 @@ def on_append(mistake):
 
 
 def acknowledge_at_once(node, event):
+    """A defect: the store acknowledges a batch without storing it."""
     segment = event.message.segment
     return node, (Send(event.sender, Stored(event.message.request, segment.id, segment.start)),)
 
 
 def reported(capsys, *arguments):
+    """Run `simulate`, and return its exit code and its validated JSON report."""
     code = run([*SIMULATE, *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator("simulate").validate(report)

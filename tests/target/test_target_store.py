@@ -64,19 +64,23 @@ OPEN, FENCED, DAMAGED, REMOVED = Status
 
 
 def copy(*requests, status=OPEN, move=0):
+    """A copy of the segment with one record for each request."""
     return Copy(span(*requests), len(requests) * SIZE, status, move)
 
 
 def on_disk(disk, held=None, **settings):
+    """A store on this disk, with `held` as its copy of the segment, if given."""
     copies = Map() if held is None else Map({S0: held})
     return Node(store.step, Store(replace(SETTINGS, **settings), disk, copies))
 
 
 def append(request, count=1, head=HEAD):
+    """An `Append` message with `count` records."""
     return Append(request, head, (RECORD,) * count)
 
 
 def to_frontend(*answers):
+    """The sends that take these answers to frontend f1."""
     return [Send("f1", answer) for answer in answers]
 
 

@@ -55,6 +55,7 @@ except BreachError:
 
 @pytest.fixture(scope="module")
 def early_ack():
+    """The simplified counterexample of the defect that acknowledges too early."""
     return simplified(EARLY_ACK.play())
 
 
@@ -76,6 +77,7 @@ def test_simplifying_reduces_the_cluster_the_names_and_the_numbers():
 
 
 def _busy_producers(stage):
+    """A run with needless steps and a long key, which the simplifier can remove."""
     stage.roll()
     stage.coordinate(2)
     stage.produce("a", at="f2", key=b"a long key")

@@ -28,15 +28,18 @@ from malachi_model.spec.vocabulary import Record
 
 @pytest.fixture(scope="module")
 def runs():
+    """The swarm runs of the first 50 seeds."""
     return [play_swarm(seed) for seed in range(50)]
 
 
 def cluster(brokers=3, **settings):
+    """The layout of a cluster with two frontends and an existing topic."""
     disks = tuple(Disk(f"b{number + 1}", 0) for number in range(brokers))
     return Layout(Settings(disks, **settings), ("f1", "f2"), topics=(OldTopic("t"),))
 
 
 def after_two_produces(layout, preferences=()):
+    """A fault injector whose cluster has been sent two produces."""
     faults = ReactiveFaults(mixes.Dice(0), Player(layout), preferences)
     for value in (b"a", b"b"):
         produce = messages.Produce("t", (Record(None, value),))
@@ -48,6 +51,7 @@ def after_two_produces(layout, preferences=()):
 
 @pytest.fixture
 def holding_an_append(monkeypatch):
+    """A fault injector that holds back an `Append`, and aims its faults at the brokers in it."""
     monkeypatch.setattr(reactive_faults, "WATCHED_KINDS", (1,))
     monkeypatch.setattr(reactive_faults, "HOLD", 1)
     monkeypatch.setattr(reactive_faults, "HOLD_MOVES", (1,))

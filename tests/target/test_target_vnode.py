@@ -374,6 +374,7 @@ def test_a_request_gets_no_result_after_its_client_has_gone_on():
 
 
 def position(node, group="g"):
+    """Ask the vnode for a group's committed position in the root range."""
     return answer(node, Forward(R, GetCommitted(group, ROOT))).result
 
 

@@ -80,24 +80,29 @@ READ = "r1 asks f2 to consume t/r0"
 
 
 def uncut(*requests, brokers=2, **more):
+    """The bounds of a small scope with arbitrary message loss, delay and duplication."""
     usual = {"replicas": brokers, "frontends": 2, "first": WRITTEN, "most_segments": 2}
     return Bounds(brokers, requests=requests, repeats=True, **usual | more)
 
 
 def listed(name):
+    """The bounds of a named scope."""
     return bounds_of(name, scope_entries())
 
 
 def searched(bounds, **roles):
+    """Search a scope with some roles replaced, and return the report."""
     return search(build_model("test", bounds, Roles(**roles)))
 
 
 def attempt(bounds, method, invariants=SAFETY):
+    """A covering search of the reference roles within these bounds, by the given method."""
     scope = TargetScope(bounds, Roles(), invariants)
     return Attempt(scope, scope.model("test"), Limits(), method)
 
 
 def message_of(event):
+    """The message that an event delivers, or None for another event such as a tick."""
     return getattr(event, "message", None)
 
 
@@ -129,6 +134,7 @@ def comparable(facts, calls, *nodes):
 
 
 def reached(made):
+    """Expand the state sets of a covering search, for comparison with a plain search."""
     numbers = {
         (state.ghost, each) for state in made.search for each in product(*map(members, state.sets))
     }
@@ -157,6 +163,7 @@ def test_the_exact_search_reaches_the_node_states_of_the_plain_one_and_the_wide_
 
 
 def short_copy_locates(node, event):
+    """A faulty store that denies having a batch when its copy is too short to know."""
     after, sends = store.step(node, event)
     if isinstance(locate := message_of(event), Locate) and not sends:
         return after, (Send(event.sender, Absent(locate.request, locate.segment.id)),)
@@ -211,6 +218,7 @@ class _CountingCoordinator(coordinator.Coordinator):
 
 
 def with_count(kind, node, count):
+    """Copy a node's state into the subclass `kind`, which has an extra field `count`."""
     return kind(**{it.name: getattr(node, it.name) for it in fields(node)} | {"count": count})
 
 
@@ -291,6 +299,8 @@ def test_a_mistake_at_a_later_tick_after_a_restart_is_found(delay):
 
 @dataclass(frozen=True)
 class _ResentfulCoordinator(coordinator.Coordinator):
+    """A coordinator with a field in which to accumulate the brokers that it has suspected."""
+
     down: frozenset = frozenset()
 
 
@@ -366,6 +376,7 @@ def test_a_coordinator_may_use_the_lines_of_an_inventory_in_any_way(is_special):
 
 
 def view_by_match(views):
+    """Look up the topic's view with a mapping pattern."""
     match views:
         case {"t": view}:
             return view
@@ -373,6 +384,7 @@ def view_by_match(views):
 
 
 def view_unless_it_raises(views):
+    """Look up the topic's view, and swallow any exception."""
     with suppress(Exception):
         return views["t"]
     return None
@@ -405,6 +417,7 @@ def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them(v
 
 
 def matches_a_pattern(value):
+    """Inspect a value with mapping, sequence and class patterns."""
     match value:
         case {"t": _} | [_, _] | Map():
             return True
@@ -445,11 +458,13 @@ def test_a_placeholder_raises_on_an_unsupported_read_and_sets_its_tripwire(use):
 
 
 def no_store_has_two_copies(truth, segment):
+    """A user's invariant that fails once a store holds copies of two segments."""
     has_two = any(len(each.copies) > 1 for each in truth.stores.values())
     return f"a store has more than {segment.id}" if has_two else None
 
 
 def no_produce_begins_after_the_seal(_truth, call):
+    """An invariant that reads the time of a call, which a search may leave out of its states."""
     return "it does" if call.request.client == "p1" and call.since > 1 else None
 
 

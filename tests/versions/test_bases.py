@@ -17,6 +17,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="git is not inst
 
 
 def git(root, *words):
+    """Run git with a test identity and without signing."""
     settings = ["-c", "user.name=test", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=0"]
     command = ["git", *settings, *words]
     return subprocess.run(command, cwd=root, check=True, capture_output=True, text=True).stdout
@@ -41,17 +42,20 @@ def root(tmp_path, monkeypatch):
 
 
 def install(folder, monkeypatch):
+    """Make the checker treat `folder` as the place where it is installed."""
     for module in (bases, checkouts):
         monkeypatch.setattr(module, "INSTALLED", folder)
 
 
 def commit_edit(root):
+    """Commit an edit of the rules on a new branch."""
     git(root, "checkout", "-qb", "work")
     (root / RULES).write_text(TEXT.replace("1", "0"))
     git(root, "commit", "-qam", "Edit")
 
 
 def edited():
+    """The name of each edited definition, and of the version that it was compared with."""
     return [(each.name, each.base.name) for each in edited_definitions()]
 
 

@@ -9,6 +9,7 @@ from malachi_model.checker.versions.rule_edits import RuleEdit
 
 
 def compared(before, after, *real_calls):
+    """Compare two sources of the function `rule`, starting from these sample arguments."""
     calls = RealCalls(RuleEdit({"toy.py": before.encode()}, {"toy.py": after.encode()}))
     for arguments in real_calls:
         calls.edit.current.evaluate(module_of("toy.py"), "rule")(*arguments)
@@ -16,6 +17,7 @@ def compared(before, after, *real_calls):
 
 
 def difference(before, after, *arguments):
+    """The difference found between two bodies of `rule(x, y)`, or None."""
     texts = (f"def rule(x, y):\n {body}" for body in (before, after))
     (result,) = compared(*texts, arguments).compared
     assert result.inputs > 1

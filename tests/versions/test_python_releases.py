@@ -25,10 +25,12 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
     return Checkout(tmp_path_factory.mktemp("pythons"))
 
 
 def replaced(copy, file, old, new):
+    """A context in which `old` is replaced by `new` in a file of the copied project."""
     text = (copy.root / file).read_text("utf-8")
     assert text.count(old) == 1
     return copy.edited(file, text.replace(old, new))

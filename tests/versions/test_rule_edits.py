@@ -19,14 +19,17 @@ GUARDED = "def rule(n):\n    if n > 5:\n        return 0\n    return n\n"
 
 
 def toy_edit(before, after):
+    """An edit that changes the source of toy.py from `before` to `after`."""
     return RuleEdit({"toy.py": before.encode()}, {"toy.py": after.encode()})
 
 
 def results(edit, value):
+    """What the rule returns for `value` before and after the edit."""
     return [copy.counterpart(RULE)(value) for copy in (edit.recorded, edit.current)]
 
 
 def missing(edit, *values):
+    """Call the rule with each value, and return (line, outcome) for what was not exercised."""
     for value in values:
         results(edit, value)
     return [(each.line, each.missing) for each in unexercised(edit.probes, edit.taken)]

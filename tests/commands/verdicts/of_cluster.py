@@ -14,6 +14,8 @@ ADAPTER = ["--", sys.executable, "-m", "malachi_model.checker", "conform", "serv
 
 
 def raising(owner, name, error, arguments):
+    """The setup of an example in which calling `owner.name` raises `error`."""
+
     def fail(*_, **__):
         raise error
 

@@ -12,6 +12,8 @@ FORMATS = ("json", "junit", "markdown")
 
 
 def on_demo(options, *trial_steps, polls_until_interrupt=None):
+    """The setup of a live test of the demo server in simulated time, optionally interrupted."""
+
     def prepare(folder, monkeypatch):
         monkeypatch.setattr(
             live_runner, "run_live_test", simulated_time()(live_runner.run_live_test)
@@ -31,6 +33,8 @@ def on_demo(options, *trial_steps, polls_until_interrupt=None):
 
 
 def through_program(fault):
+    """The setup of a live test through a fake client program, with `fault` as its kill table."""
+
     def prepare(folder, monkeypatch):
         class Breaking(Broker):
             async def command(self, text, *_):

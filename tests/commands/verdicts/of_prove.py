@@ -11,6 +11,7 @@ LATCH = "a_latch_names_the_end_of_its_log"
 
 
 def authoritative(*arguments):
+    """The setup of a proof in authoritative mode, reduced to one obligation for speed."""
     prove_once = cache(obligation_runs.prove_all)  # for all formats
 
     def prepare(_folder, monkeypatch):
@@ -22,6 +23,7 @@ def authoritative(*arguments):
 
 
 def raft(step, *arguments):
+    """The setup of a proof in raft mode, reduced to one step for speed."""
     prove_once = cache(obligation_runs.prove_all)  # for all formats
 
     def prepare(_folder, monkeypatch):

@@ -37,10 +37,12 @@ BLOCK = re.compile(
 
 
 def verdict_of(example):
+    """The verdict that belongs to the example's exit code."""
     return {0: "PASS", 1: "FAIL"}.get(example.exit_code, "UNDECIDED")
 
 
 def output_of(example, options, folder, capsys):
+    """Run an example in a new folder, assert its exit code, and return its standard output."""
     folder.mkdir()
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.chdir(folder)
@@ -55,6 +57,7 @@ def output_of(example, options, folder, capsys):
 
 
 def assert_conclusion_agrees(conclusion, example):
+    """Assert that a JSON conclusion has the example's verdict, exit code and headline."""
     assert conclusion["verdict"] == verdict_of(example)
     assert conclusion["exit_code"] == example.exit_code
     assert example.says in conclusion["lines"][0]
@@ -64,6 +67,7 @@ def assert_conclusion_agrees(conclusion, example):
 
 
 def assert_file_agrees(form, path, block, example):
+    """Assert that a report file in the format `form` agrees with the printed verdict `block`."""
     text = path.read_text("utf-8")
     match form:
         case "junit":

@@ -28,7 +28,7 @@ WHOLE, NOTHING = "whole", (0, False)
 
 
 def is_safe(operations, position):
-    """The column "when it is safe"."""
+    """Whether a later sync has made the change at `position` durable."""
     change, later = operations[position], operations[position + 1 :]
     synced = {it.inode for it in later if isinstance(it, Sync) and position in it.covers}
     if isinstance(change, Naming):
@@ -39,7 +39,7 @@ def is_safe(operations, position):
 
 
 def fates(change):
-    """The column "what a power loss can leave until then"."""
+    """What a power loss may leave of an unsynced change: all, nothing, or a torn write."""
     if not isinstance(change, Write):
         return [WHOLE, NOTHING]
     places = range(change.offset, change.offset + len(change.data))
@@ -49,7 +49,7 @@ def fates(change):
 
 
 def keeps_order(earlier, later):
-    """The two exceptions to "in any order"."""
+    """Whether two changes reach the disk in order: adjacent writes, or changes of one name."""
     if isinstance(earlier, Write) and isinstance(later, Write):
         return earlier.file == later.file and earlier.offset + len(earlier.data) == later.offset
     if isinstance(earlier, Naming) and isinstance(later, Naming):
@@ -83,6 +83,7 @@ def carried_out(changes_with_fates):
 
 
 def allowed_folders(operations):
+    """Every folder that a power loss may leave after these operations, found by brute force."""
     changes = {at: it for at, it in enumerate(operations) if not isinstance(it, Sync)}
     choices = [[WHOLE] if is_safe(operations, at) else fates(it) for at, it in changes.items()]
     ordered = [(a, b) for a, b in combinations(changes, 2) if keeps_order(changes[a], changes[b])]
@@ -117,6 +118,7 @@ def random_operations(dice):
 
 
 def next_operations(dice, operations):
+    """Draw a random write, resize, change of names or sync to follow `operations`."""
     names, contents = carried_out((it, WHOLE) for it in operations if not isinstance(it, Sync))
     position = len(operations)
     name, other = dice.sample(NAMES, 2)
@@ -155,12 +157,14 @@ class LoadedDice:
 
 
 def every_random_loss(files):
+    """Yield each power loss that `random_loss` can draw, by enumerating its random choices."""
     paths = [()]
     while paths:
         yield files.random_loss(LoadedDice(paths.pop(), paths))
 
 
 def folders_after(files, losses):
+    """The distinct folders that the power losses leave, each as a set of (name, bytes)."""
     return {
         frozenset((name, it.read(0, it.size)) for name, (_, it) in files.image(loss).items())
         for loss in set(losses)

@@ -116,6 +116,7 @@ needs_strace = pytest.mark.skipif(why_no_tracing() is not None, reason="apt-get 
 
 
 def translated(program, tmp_path):
+    """Run Python code under strace. Return the translator that read the trace, and the folder."""
     folder, trace = tmp_path.resolve() / "nodes" / "folder", tmp_path / "trace"
     folder.mkdir(parents=True)
     command = traced([sys.executable, "-ISc", PRELUDE + program], trace)
@@ -127,6 +128,7 @@ def translated(program, tmp_path):
 
 
 def after(operations):
+    """The model of a file system after the given changes and syncs."""
     files = FileSystem()
     for position, operation in enumerate(operations):
         if isinstance(operation, Sync):
@@ -137,6 +139,7 @@ def after(operations):
 
 
 def contents(image):
+    """The bytes of each file in a disk image, by name."""
     return {name: content.read(0, content.size) for name, (_, content) in image.items()}
 
 

@@ -33,10 +33,12 @@ both_commands = pytest.mark.parametrize("command", [["judge"], AS_ROLE], ids=["j
 
 
 def deliver(message):
+    """The TOML of a step that delivers the message with this id."""
     return f'type = "Deliver"\nid = "{message}"'
 
 
 def damage(broker, seq):
+    """The TOML of a step that damages a broker's copy of segment number `seq`."""
     segment = f'{{range_id = {{topic = "t", seq = 0}}, seq = {seq}}}'
     return f'type = "DamageCopy"\nbroker = "{broker}"\nsegment_id = {segment}'
 

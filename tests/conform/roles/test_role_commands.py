@@ -30,6 +30,7 @@ SERVE = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--r
 
 
 def validator_of(name):
+    """A validator for one definition in the JSON schema of the roles."""
     schema = role_schema()
     return jsonschema_rs.validator_for({"$defs": schema["$defs"], "$ref": f"#/$defs/{name}"})
 

@@ -26,10 +26,12 @@ MUTANT_NAME = re.compile(r"[\w.]+:[\w.]+:\w+:\d+")
 
 @pytest.fixture(scope="module")
 def mutants():
+    """The mutants of the target's roles, by name."""
     return {each.name: each for each in target_mutants()}
 
 
 def case_named(name):
+    """Load a stored counterexample."""
     return load_case(CASES / f"{name}.toml")
 
 

@@ -34,6 +34,8 @@ SERVE = (sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--r
 
 @pytest.fixture
 def conform(capsys):
+    """A function that tests a program in the named runs, and returns exit code and output."""
+
     def tested(argv, *names, options=(), role="store"):
         only = [f"--only={name}" for name in names]
         command = ["conform", "run", "--role", role, "--turn-ms", "60000", *only, *options]
@@ -44,6 +46,7 @@ def conform(capsys):
 
 @pytest.fixture
 def few_faults(request, monkeypatch):
+    """Try only a sample of the disk faults, unless the test is marked `long`."""
     if not request.node.get_closest_marker("long"):
         try_few_faults(monkeypatch)
 
@@ -59,6 +62,7 @@ def shorten(monkeypatch, steps, role="store", **sample):
 
 
 def edited_store(tmp_path, *edits):
+    """Copy the JavaScript store with (old, new) replacements, and return its command line."""
     text = (ROOT / STORE_JS).read_text("utf-8")
     for old, new in edits:
         assert old in text

@@ -26,6 +26,7 @@ RUN = ["conform", "run", "--role", "coordinator"]
 
 
 def python(code):
+    """The command line that runs a piece of Python code."""
     return [sys.executable, "-S", "-c", code]
 
 

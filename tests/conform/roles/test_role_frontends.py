@@ -14,14 +14,17 @@ from tests.support.roles import first_failure, play, programs_of
 
 
 def message_of(event):
+    """The message that an event delivers, or None for another event such as a tick."""
     return getattr(event, "message", None)
 
 
 def job_for(node, event):
+    """The frontend's unfinished request that the event's message belongs to, if any."""
     return node.jobs.get(getattr(message_of(event), "request", None))
 
 
 def with_jobs(node, change):
+    """The frontend with `change` applied to each of its unfinished requests."""
     return replace(node, jobs=Map((request, change(job)) for request, job in node.jobs.items()))
 
 
@@ -29,6 +32,7 @@ def with_jobs(node, change):
 
 
 def takes_a_reply_of_any_segment(node, event):
+    """A frontend that takes an `Absent` for any segment as one for its current segment."""
     job, reply = job_for(node, event), message_of(event)
     if isinstance(reply, m.Absent) and job and job.segment:
         event = replace(event, message=replace(reply, segment_id=job.segment.id))
@@ -36,6 +40,7 @@ def takes_a_reply_of_any_segment(node, event):
 
 
 def counts_silence_anew_at_each_retry(node, event):
+    """A frontend that resets its timeout for a silent primary whenever it appends or reads."""
     after, sends = frontend.step(node, event)
     if any(isinstance(message, m.Append | m.Read) for _, message in sends):
         after = with_jobs(after, lambda job: replace(job, silence=0))
@@ -43,6 +48,7 @@ def counts_silence_anew_at_each_retry(node, event):
 
 
 def reads_a_retired_head(node, event):
+    """A frontend that reads the active segment of a retired range instead of closing it."""
     after, sends = frontend.step(node, event)
     job = job_for(after, event)
     if isinstance(message_of(event), m.View) and job and job.page and job.closing:
@@ -55,16 +61,19 @@ def reads_a_retired_head(node, event):
 
 
 def never_stops_suspecting(node, event):
+    """A frontend that never removes a broker from its suspects."""
     after, sends = frontend.step(node, event)
     return replace(after, suspects=after.suspects | node.suspects), sends
 
 
 def keeps_only_the_last_ring(node, event):
+    """A frontend that forgets the vnodes from earlier redirects at each new redirect."""
     is_redirect = isinstance(message_of(event), m.Moved)
     return frontend.step(replace(node, joined=frozenset()) if is_redirect else node, event)
 
 
 def locates_only_at_the_primary(node, event):
+    """A frontend that asks only the primary whether a batch was stored."""
     after, sends = frontend.step(node, event)
     return after, tuple(
         m.Send(to, message)
@@ -74,6 +83,7 @@ def locates_only_at_the_primary(node, event):
 
 
 def never_times_out(node, event):
+    """A frontend whose requests never time out, because their age is reset at each step."""
     return frontend.step(with_jobs(node, lambda job: replace(job, ticks=0)), event)
 
 
@@ -99,10 +109,12 @@ def test_a_mistake_breaks_its_clause_in_a_race_of_the_default_test(step, race, c
 
 
 def gives_heads_up_at_once(node, event):
+    """A frontend that waits only one tick for a silent primary."""
     return frontend.step(replace(node, settings=replace(node.settings, patience=1)), event)
 
 
 def keeps_views_for_two_ticks(node, event):
+    """A frontend that clears its cached metadata only at every second tick."""
     after, sends = frontend.step(node, event)
     if isinstance(event, Tick) and event.now // 10 % 2:
         after = replace(after, views=node.views)
@@ -110,6 +122,7 @@ def keeps_views_for_two_ticks(node, event):
 
 
 def repeats_its_messages_to_stores_at_each_tick(node, event):
+    """A frontend that resends its fences, write-backs and appends at each tick."""
     after, sends = frontend.step(node, event)
     if isinstance(event, Tick):
         for job in after.jobs.values():
@@ -122,6 +135,7 @@ def repeats_its_messages_to_stores_at_each_tick(node, event):
 
 
 def ignores_an_overtaken_view(node, event):
+    """A frontend that ignores metadata older than what the request has already seen."""
     job, view = job_for(node, event), message_of(event)
     if isinstance(view, m.View) and job and job.view and view.topic.version < job.view.version:
         return node, ()
@@ -129,12 +143,14 @@ def ignores_an_overtaken_view(node, event):
 
 
 def learns_from_each_redirect(node, event):
+    """A frontend that learns the ring from every redirect, even one for no open request."""
     if isinstance(message_of(event), m.Moved):
         node = replace(node, joined=node.joined | event.message.ring)
     return frontend.step(node, event)
 
 
 def closes_the_last_retired_head_first(node, event):
+    """A frontend that closes the active segments of retired ranges by descending id."""
     job, view = job_for(node, event), message_of(event)
     is_command = job and isinstance(job.operation, m.TopicCommand)
     if is_command and isinstance(view, m.View) and (heads := retired_heads(view.topic)):
@@ -144,6 +160,7 @@ def closes_the_last_retired_head_first(node, event):
 
 
 def reads_one_record_at_a_time(node, event):
+    """A frontend that asks stores for one record in each read."""
     after, sends = frontend.step(node, event)
     return after, tuple(
         m.Send(to, replace(message, max_records=1) if isinstance(message, m.Read) else message)
@@ -152,6 +169,7 @@ def reads_one_record_at_a_time(node, event):
 
 
 def asks_one_longer_copy_at_a_time(node, event):
+    """A frontend that asks one replica for missing records, and another at the next tick."""
     after, sends = frontend.step(node, event)
     turn = max((job.ticks for job in after.jobs.values()), default=0)
     sources = {}
@@ -163,6 +181,7 @@ def asks_one_longer_copy_at_a_time(node, event):
 
 
 def asks_for_whole_views(node, event):
+    """A frontend that always fetches all metadata of a topic."""
     after, sends = frontend.step(node, event)
     return after, tuple(
         m.Send(to, m.Fetch(it.request, it.topic) if isinstance(it, m.Fetch) else it)
@@ -171,6 +190,8 @@ def asks_for_whole_views(node, event):
 
 
 def lists_results_backwards(node, event):
+    """A frontend that reverses the lists of parts, successors and obstacles in its results."""
+
     def backwards(message):
         for name in ("parts", "successors", "obstacles"):
             if items := getattr(getattr(message, "result", None), name, None):

@@ -39,6 +39,7 @@ def mutant(role, module, wrong_position):
 
 
 def hash_line(role, module, wrong_position, race, folder):
+    """Run a role with a wrong hash function, and return the "hash:" line of its failure."""
     programs = programs_of(role, folder, mutant(role, module, wrong_position))
     (line,) = (it for it in first_failure(programs, [race]).details if it.startswith("hash:"))
     return line

@@ -72,6 +72,8 @@ def test_the_reference_passes_and_reaches_every_race(role, tmp_path):
 
 
 def backwards(role):
+    """A role that sends each message twice, and in reverse order where that is allowed."""
+
     def step(node, event):
         after, sends = getattr(Roles(), role)(node, event)
         # The producers that wait for a new segment have to be answered oldest first (TGT-55).
@@ -81,6 +83,7 @@ def backwards(role):
 
 
 def may_open_a_segment(event):
+    """Whether the event is a store's answer to a probe, which can make a vnode open a segment."""
     return isinstance(event, Delivery) and isinstance(event.message, m.Present)
 
 
@@ -109,6 +112,7 @@ def with_new_heads(change):
 
 
 def store_that_reminds_with_records(node, event):
+    """A store that resends all unconfirmed records to its followers at each tick."""
     if not isinstance(event, Tick):
         return store.step(node, event)
     sends = ()
@@ -119,6 +123,7 @@ def store_that_reminds_with_records(node, event):
 
 
 def store_that_replicates_each_batch_at_once(node, event):
+    """A store that resends all unconfirmed records with each new batch."""
     asked = getattr(event, "message", None)
     if isinstance(asked, m.Append) and (lead := node.leads.get(asked.segment.id)):
         node = replace(node, leads=node.leads.set(asked.segment.id, replace(lead, sent=Map())))
@@ -126,6 +131,7 @@ def store_that_replicates_each_batch_at_once(node, event):
 
 
 def vnode_that_counts_proposals_downward(node, event):
+    """A vnode whose proposal numbers are unique, but decrease."""
     after, sends = vnode.step(node, event)
     if after.next_proposal > node.next_proposal:
         after = replace(after, next_proposal=node.next_proposal - 1_000)
@@ -133,12 +139,14 @@ def vnode_that_counts_proposals_downward(node, event):
 
 
 def coordinator_that_skips_ticks(node, event):
+    """A coordinator that ignores every fifth tick."""
     is_skipped = isinstance(event, Tick) and event.now // 10 % 5 == 0
     return (node, ()) if is_skipped else coordinator.step(node, event)
 
 
 @with_new_heads
 def otherwise_ranking_vnode(settings, policy, segment_id, *suspicion):
+    """Choose replicas with another ranking of the brokers than the reference uses."""
     return choose_brokers(settings, policy, segment_id._replace(seq=segment_id.seq + 7), *suspicion)
 
 

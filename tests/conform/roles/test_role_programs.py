@@ -43,16 +43,19 @@ VARIANTS = {
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
+    """A folder with the unpacked files of an earlier release."""
     folder = tmp_path_factory.mktemp("released")
     unpack(DATA / "0434f99f" / "files.tgz", folder)
     return folder
 
 
 def program(role, file):
+    """The option that runs a JavaScript file as the given role."""
     return ["--program", f"{role}={shlex.join(['node', str(file)])}"]
 
 
 def edited(file, folder, *edits):
+    """Copy a file into `folder` with (old, new) replacements, and return the new path."""
     text = file.read_text("utf-8")
     for old, new in edits:
         assert text.count(old) == 1
@@ -111,6 +114,7 @@ def test_the_examples_pass_together(only, capsys):
 
 @pytest.fixture
 def wrong_store(tmp_path):
+    """A copy of the example store that does not handle its followers' confirmations."""
     return edited(STORE, tmp_path, ('case "Holds": return this.onHolds(event);', ""))
 
 

@@ -1,4 +1,4 @@
-"""A program that changes real values fails the default test, and the selected runs still tell."""
+"""A program that truncates or rounds values fails, and the stored runs catch their mutants."""
 
 import json
 
@@ -21,18 +21,23 @@ pytestmark = pytest.mark.slow
 
 
 def wrapped(number):
+    """An integer truncated to 31 bits. Other values are unchanged."""
     return number % 2**31 if type(number) is int else number
 
 
 def rounded(number):
+    """An encoded big integer rounded to a double. Other values are unchanged."""
     return {"#bigint": str(int(float(number["#bigint"])))} if type(number) is dict else number
 
 
 def cut(length):
+    """A function that truncates strings to `length`, and leaves other values unchanged."""
     return lambda text: text[:length] if type(text) is str else text
 
 
 def misreading(field, change):
+    """A class of role servers that apply `change` to this field in every incoming message."""
+
     def changed(term):
         if isinstance(term, dict):
             return {key: change(it) if key == field else changed(it) for key, it in term.items()}

@@ -29,10 +29,12 @@ TRICKY = (
 
 
 def escaped(data):
+    """Bytes in the hexadecimal notation of strace."""
     return "".join(f"\\x{byte:02x}" for byte in data)
 
 
 def draw_bytes(dice):
+    """Random bytes, mixed with pieces that could confuse the parser."""
     return b"".join(dice.choice([*TRICKY, dice.randbytes(3)]) for _ in range(dice.randrange(4)))
 
 
@@ -72,6 +74,7 @@ def draw_trace(dice):
 
 
 def parsed(lines):
+    """The system calls in lines of strace output, as tuples that are easy to compare."""
     return [
         (
             *(call.thread, call.name, descriptor_in(call.arguments[0])),

@@ -35,12 +35,12 @@ SMALL = [path for path in STORED if path.stem in {"D09", "F6", "other-offset-is-
 
 
 def name_of(path: Path) -> str:
-    """What a failing test calls a case."""
+    """The pytest id of a case file."""
     return f"{path.parent.name}/{path.stem}"
 
 
 def trace_of(exported: ExportedRun) -> dict[str, Any]:
-    """The states, if they keep to the format."""
+    """The exported states, parsed and validated against the Informal Trace Format."""
     trace = json.loads(exported.states)
     validator("itf").validate(trace)
     assert isinstance(trace, dict)

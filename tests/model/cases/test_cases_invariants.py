@@ -1,4 +1,4 @@
-"""Incidents are judged by every law that can see them; sound stories break none."""
+"""Cases that describe incidents violate the right invariants, and correct runs violate none."""
 
 import json
 from pathlib import Path
@@ -36,36 +36,36 @@ args = {{name = "t", bits = 4}}
 
 
 def told(*steps: str, mode: str = "authoritative", brokers: tuple[str, ...] = ("p",)) -> CaseResult:
-    """What comes of a story over one topic, whose steps are written on lines of TOML."""
+    """Run a case with one topic and these TOML steps, and return its result."""
     head = HEAD.format(mode=mode, brokers=json.dumps(brokers), copies=len(brokers))
     return run_case(parse(head + "".join(f"\n[[steps]]\n{step}\n" for step in steps)))
 
 
 def call(name: str, args: str = "", more: str = "", frontend: str = "a") -> str:
-    """A call of a frontend."""
+    """The TOML of a step that calls a frontend. `more` adds further lines."""
     return f'frontend = "{frontend}"\ncall = "{name}"\nargs = {{{args}}}\n{more}'
 
 
 def produce(value: str, key: str = "k", frontend: str = "a", more: str = "") -> str:
-    """A record that a client sends and waits for."""
+    """A step that produces one record and waits for the result."""
     records = f'topic = "t", records = [{{key = "{key}", value = "{value}"}}]'
     return call("produce", records, more, frontend)
 
 
 def plan(value: str, keep: str, key: str = "k", frontend: str = "a") -> str:
-    """A record that is on its way."""
+    """A step that plans a produce, and saves the undelivered batch under the name `keep`."""
     records = f'topic = "t", records = [{{key = "{key}", value = "{value}"}}]'
     return call("produce_plan", records, f'keep = "{keep}"', frontend)
 
 
 def consume(cursor: str = '"start"', child: int = 0, frontend: str = "a", more: str = "") -> str:
-    """A page that a consumer asks for."""
+    """A step that reads one page of range number `child`."""
     args = f'range = ["t", {child}], cursor = {cursor}, max = 9'
     return call("read_consume", args, more, frontend)
 
 
 def rolled(frontend: str = "a", child: int = 0, seq: int = 0) -> tuple[str, ...]:
-    """The head of a range is fenced, and sealed where it ends."""
+    """Steps that fence the active segment of a range, and seal it at the reported end."""
     name = f"roll {frontend} {child} {seq}"
     kept = f'{{from = "{name}"}}'
     end, size = (f'{{from = "{name} ends", at = "ok[{at}]"}}' for at in (0, 1))
@@ -83,18 +83,18 @@ def rolled(frontend: str = "a", child: int = 0, seq: int = 0) -> tuple[str, ...]
 
 
 def recovered(frontend: str, end: int, floor: int, child: int = 0) -> str:
-    """A frontend learns where a range ends."""
+    """A step in which a frontend recovers a range's end and its lowest free segment number."""
     args = f'range = ["t", {child}], next_offset = {end}, min_seq = {floor}'
     return call("seed_range_state", args, "", frontend)
 
 
 def fenced(broker: str) -> str:
-    """One replica of the first segment is closed."""
+    """A step that fences one replica of the first segment, and saves its answer."""
     return f'replica = "{broker}"\nsegment = {SEGMENT}\nfenced = true\nkeep = "{broker} ends"'
 
 
 def sealed_by_failover(holder: str, *others: str) -> str:
-    """The first segment is sealed where one replica ends, which leads it from then on."""
+    """A step that seals the first segment at the end of `holder`, and makes that its primary."""
     end = f'{{from = "{holder} ends", at = "ok[0]"}}, {{from = "{holder} ends", at = "ok[1]"}}'
     replicas = json.dumps([holder, *others])
     commands = (

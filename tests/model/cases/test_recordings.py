@@ -29,7 +29,7 @@ def recording() -> bytes:
 
 
 def put(folder: Path, content: bytes) -> str:
-    """A recording with this content."""
+    """Write a recording with this content, and return its path."""
     path = folder / "it.jsonl"
     path.write_bytes(content)
     return str(path)
@@ -192,7 +192,7 @@ def test_the_schema_takes_every_kind_of_line_that_was_recorded() -> None:
 
 
 def places(term: Any, way: tuple = ()) -> list[tuple]:
-    """Every place in a term."""
+    """The path of every node in a JSON value, as a tuple of keys and indices."""
     if not isinstance(term, dict | list):
         return [way]
     inner = term.items() if isinstance(term, dict) else enumerate(term)

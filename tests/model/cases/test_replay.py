@@ -1,4 +1,4 @@
-"""The recordings of a broker, replayed: the reference does what they show, or it is argued."""
+"""Replay of a real broker's recordings: each call matches the reference or a known deviation."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ MOST_KINDS = 12
 
 @pytest.fixture(scope="module")
 def whole() -> ReplayResult:
-    """All recordings."""
+    """The result of replaying all stored recordings."""
     return replay_paths([TRACES])
 
 

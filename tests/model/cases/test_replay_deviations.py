@@ -25,24 +25,24 @@ BUDGET, RAISES = "random-019", "066"
 
 
 def with_kinds(*kinds: Deviation) -> Deviations:
-    """The table with other kinds in it."""
+    """The table of known deviations, with only these entries."""
     return replace(known_deviations(), kinds=kinds)
 
 
 def replayed(table: Deviations, *numbers: str) -> ReplayResult:
-    """What comes of some recordings under a table."""
+    """Replay the numbered recordings with this table of known deviations."""
     return replay_paths([path_of(number) for number in numbers], deviations=table)
 
 
 def table_of(field: str) -> str:
-    """A table as text, sound but for one field, which comes first or besides."""
+    """The JSON of a valid table of deviations, with one field replaced or added."""
     table = {"implementation": '"x"', "recordings": "{}", "deviations": "[]"}
     fields = [f'"{key}": {value}' for key, value in table.items() if f'"{key}"' not in field]
     return f"{{{', '.join([field, *fields])}}}"
 
 
 def kinds_of(*changes: dict[str, str], **change: str) -> str:
-    """Kinds as text, sound but for what is changed."""
+    """The JSON field "deviations", with a copy of a valid entry for each set of changes."""
     sound: dict[str, object] = {
         name: getattr(KINDS[0], name) for name in Deviation.__slots__ if getattr(KINDS[0], name)
     }

@@ -20,14 +20,17 @@ ROLL = "189"
 
 
 def drop_effect(line: Line) -> None:
+    """Remove the last effect of a recorded call."""
     line["effects"].pop()
 
 
 def add_effect(line: Line) -> None:
+    """Repeat the last effect of a recorded call."""
     line["effects"].append(deepcopy(line["effects"][-1]))
 
 
 def swap_effects(line: Line) -> None:
+    """Reverse the effects of a recorded call."""
     line["effects"].reverse()
 
 
@@ -118,7 +121,7 @@ def test_a_change_of_any_kind_is_reported_at_its_place(
 
 
 def leaves(term: Any, place: str) -> Iterator[str]:
-    """The places of all that is not a filled list or object."""
+    """Yield the dotted path of each scalar and each empty container in a JSON value."""
     inner: list[tuple[Any, Any]] = []
     if isinstance(term, dict):
         inner = list(term.items())
@@ -131,7 +134,7 @@ def leaves(term: Any, place: str) -> Iterator[str]:
 
 
 def other(value: object) -> object:
-    """Something else of the same kind."""
+    """A different JSON value, of the same type where possible."""
     match value:
         case bool():
             return not value
@@ -146,7 +149,7 @@ def other(value: object) -> object:
 
 
 def at(line: Line, place: str) -> object:
-    """What stands at a place."""
+    """The value at a dotted path in a recorded line."""
     here: Any = line
     for step in place.split("."):
         here = here[int(step) if step.isdigit() else step]

@@ -21,7 +21,7 @@ NUMBER = "189"
 
 
 def appended(lines: list[Line], call: str, args: dict[str, Any], **after: object) -> list[Line]:
-    """The lines and one call more, after which all is as it was but what is given."""
+    """The recording with one more call. It succeeds and keeps the state, unless `after` differs."""
     last = lines[-1]
     line = {
         "n": last["n"] + 1,

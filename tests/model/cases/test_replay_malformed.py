@@ -1,4 +1,4 @@
-"""Input that is no recording: one line that says what and where, and the others are judged."""
+"""A malformed recording gets one error line, and the other files are still replayed."""
 
 import json
 import os
@@ -20,7 +20,7 @@ GOOD = path_of("188")
 
 
 def with_line(folder: Path, at: int, line: bytes) -> Path:
-    """A recording whose line, from 1, is exchanged for other bytes."""
+    """Write a recording with line `at` (counted from 1) replaced, and return its path."""
     lines = path_of(NUMBER).read_bytes().splitlines(keepends=True)
     lines[at - 1] = line
     path = folder / "changed.jsonl"
@@ -29,7 +29,7 @@ def with_line(folder: Path, at: int, line: bytes) -> Path:
 
 
 def only_complaint(result: ReplayResult) -> tuple[int | None, str]:
-    """Where the one complaint is about, and what it says."""
+    """Assert that replay found exactly one malformed input, and return its line and reason."""
     assert (result.verdict, exit_code_of(result)) == ("malformed", 2)
     [complaint] = result.malformed
     assert "\n" not in complaint.text()
@@ -38,7 +38,7 @@ def only_complaint(result: ReplayResult) -> tuple[int | None, str]:
 
 
 def deep(depth: int) -> bytes:
-    """Lists in one another."""
+    """A line of JSON lists, nested `depth` deep."""
     return b"[" * depth + b"]" * depth + b"\n"
 
 

@@ -17,7 +17,7 @@ GOOD = path_of("188")
 
 
 def copied(*paths: Path) -> None:
-    """A recording at each of these paths."""
+    """Copy a valid recording to each of these paths."""
     for path in paths:
         path.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(GOOD, path)

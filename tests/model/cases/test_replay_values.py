@@ -1,4 +1,4 @@
-"""Values and terms: what a recording shows goes into values and comes out the same."""
+"""The JSON in recordings survives decoding into the reference's values and encoding again."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a frontend owes when an answer arrives after a recovery has found the primary mute."""
+"""Which records a frontend must serve if an answer arrives after its recovery got no reply."""
 
 import pytest
 
@@ -17,11 +17,13 @@ both_protocols = pytest.mark.parametrize(
 
 
 def broken(rules, *first, together=()):
+    """Search a script that ends with a read. Return the violated invariant's name, or None."""
     report = search(scripted_model("", Script(first, together, (READ,)), 0, rules))
     return report.trace and report.trace.law.name
 
 
 def due_after(*acts):
+    """Run the actions, and return the values that frontend f2 is then required to serve."""
     model = scripted_model("", Script(acts, (), ()), 0, RAFT)
     parts = dict(model.initial)
     while ways := [way for step in model.steps for way in step.rule(*parts.values())]:

@@ -59,10 +59,12 @@ SHOWN_IN = {
 
 
 def essence(report):
+    """The report without the fields that differ between search engines."""
     return replace(report, seconds=0, engine="", rule_calls=0)
 
 
 def assert_both_searches_agree(build):
+    """Assert that the cluster engine and the plain one give the same report, and return it."""
     own, plain = search(build()), search(build(), options=Options("plain"))
     assert (own.engine, plain.engine) == ("cluster", "plain")
     assert essence(own) == essence(plain)

@@ -68,6 +68,7 @@ NO_SPARE = {"any-replica", "confirm-end"}
 
 
 def strictly(name, rules=None, laws=(), **settings):
+    """Search a named script with no known bug excused, optionally for some invariants only."""
     world = settings_named(name)
     model = scripted_model(
         name, replace(world.script, **settings), world.faults, rules or rules_of(name), WATCHFUL

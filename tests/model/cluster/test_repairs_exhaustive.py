@@ -28,20 +28,24 @@ def subsets(items):
 
 
 def majorities(replicas):
+    """Every subset that has more than half of the replicas."""
     return [each for each in subsets(replicas) if len(each) > len({*replicas} - each)]
 
 
 def meeting_every_majority(replicas):
+    """The subsets of the replicas that intersect every majority."""
     every = majorities(replicas)
     return {each for each in subsets(replicas) if all(each & one for one in every)}
 
 
 def segment(length=None, start=START, replicas=("b1",), range_id=RANGE):
+    """A segment that is sealed at `length`, or active if there is no length."""
     state = State.ACTIVE if length is None else State.SEALED
     return Segment(range_id, replicas, start, state=state, length=length)
 
 
 def listing(replicas):
+    """Metadata with one active segment on these replicas."""
     return Metadata(segments=Map({HEAD: segment(replicas=replicas)}))
 
 

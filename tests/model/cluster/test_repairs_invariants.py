@@ -1,4 +1,4 @@
-"""Each repair has invariants of its own, which catch a slip in it in a short script."""
+"""Each repair has its own invariants, which catch a faulty version of it in a short script."""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -52,18 +52,22 @@ class Slip(NamedTuple):
 
 
 def run(*first, **settings):
+    """A script that takes these actions in order, by default with no final actions."""
     return Script(first, **{"last": (), **settings})
 
 
 def listed(name):
+    """The script of a named scope, without its optional faults."""
     return replace(settings_named(name).script, unreliable=())
 
 
 def only_on_success(fetch, newest, held, command, reply):
+    """A defect: the frontend does not fetch the topic after a refused command."""
     return held if isinstance(reply, Refusal) else fetch(newest, held, command, reply)
 
 
 def one_too_high(adopt, front, range_id, *given):
+    """A defect: the frontend's high-water mark is one too high."""
     front = adopt(front, range_id, *given)
     return replace(front, durable=front.durable.set(range_id, front.durable[range_id] + 1))
 
@@ -80,6 +84,7 @@ def one_eof_outvotes_the_errors(_repaired, front, *given):
 
 
 def only_the_owner_remembers(decide, view, command):
+    """A defect: creating a topic ignores what vnodes other than its owner remember of it."""
     if not isinstance(command, CreateTopic):
         return decide(view, command)
     owner = vnodes.route(view, command.topic)
@@ -89,6 +94,7 @@ def only_the_owner_remembers(decide, view, command):
 
 
 def latch_without_the_start(remove, copy):
+    """A defect: a deleted copy keeps its fence, but its start offset does not advance."""
     return copy and Log(copy.start, (), remove(copy).latch)
 
 
@@ -369,6 +375,7 @@ def test_no_hole_excuses_the_invariant_of_a_repair():
 
 
 def clauses_in(scope):
+    """The repairs whose invariants are checked in the named scope."""
     names = law_names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
     return {OWNERS[clause_cited(OF_REPAIRS[each])] for each in names}
 

@@ -22,6 +22,7 @@ HEAD = '[mine]\nsentence = "first"\n[mine.world.script]\n'
 
 @pytest.fixture
 def built(tmp_path, monkeypatch):
+    """A function that builds and validates the scope "mine" from the text of a scopes file."""
     file = tmp_path / "scopes.toml"
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
 

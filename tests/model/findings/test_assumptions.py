@@ -1,4 +1,4 @@
-"""The assumption ledger: each promise, and what the world is worth without it."""
+"""The assumptions about the environment, and which invariant fails without each."""
 
 import json
 from collections.abc import Hashable

@@ -60,6 +60,7 @@ HOLES = [each for each in BUGS.values() if each.hole]
 
 
 def scripts_of(bug):
+    """The scopes of the bug's findings that are reachable in today's Malachi."""
     return [each.scope for each in reachable_findings(bug.hole) if each.scope]
 
 

@@ -1,4 +1,4 @@
-"""What a finding says of itself: what permits it, what closes it, and where it was looked for."""
+"""Each finding's claims: the rules that permit it, its fix, and the scopes that were searched."""
 
 import json
 import re
@@ -89,20 +89,20 @@ def test_every_finding_has_a_remedy_or_belongs_to_a_hole_with_repairs() -> None:
 
 
 def small(name: str) -> Finding:
-    """A finding of a small world."""
+    """The finding with this name, which must exist."""
     finding = finding_named(name)
     assert finding is not None
     return finding
 
 
 def with_remedy(finding: Finding, **changed: object) -> Finding:
-    """The same with something else in its remedy."""
+    """The finding with some fields of its fix changed."""
     remedy = replace(remedy_of(finding), **changed)
     return replace(finding, remedy=remedy)
 
 
 def problems_of(finding: Finding) -> tuple[str, ...]:
-    """What is not as it is declared of a remedy."""
+    """Search the finding's scope with its fix, and return where the fix's claims are wrong."""
     closed = try_remedy(finding, finding.scope)
     assert closed is not None
     return closed.problems
@@ -237,7 +237,7 @@ def test_options_that_do_not_go_together_are_refused(
 
 
 def only_what_took(_newest: View, held: View, request: Command, reply: CommandReply) -> View:
-    """Half of the rule that closes F6 to F8: a refused caller is told nothing."""
+    """Half of the fix for F6 to F8: a refused command leaves the caller's view unchanged."""
     return held if isinstance(reply, Refusal) else vnodes.command(held, request, NOW)[0]
 
 

@@ -1,4 +1,4 @@
-"""Findings are told by their causes, the most important first."""
+"""Findings are grouped by the bug that causes them, the most important first."""
 
 import json
 from typing import get_args

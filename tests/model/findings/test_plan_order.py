@@ -35,6 +35,7 @@ PLAN = {
 
 
 def assert_in_order(names):
+    """Assert that the repairs among `names` are in the order of the repair plan."""
     steps = [PLAN[each] for each in names if each in PLAN]
     assert steps == sorted(steps), names
 

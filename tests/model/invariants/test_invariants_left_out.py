@@ -91,6 +91,7 @@ TRUE = [name for name, each in all_invariants().items() if not is_tempting(each)
 
 
 def by_name(listed):
+    """Invert a table from reasons to names."""
     return {name: reason for reason, names in listed.items() for name in names}
 
 

@@ -1,4 +1,4 @@
-"""When laws speak: their premises, where nothing meets them, and laws that are turned round."""
+"""No invariant holds vacuously: its precondition is met somewhere, and its negation fails."""
 
 import ast
 import json
@@ -62,7 +62,7 @@ def even(right: int) -> bool:
 
 
 def found(scope: Scope) -> Report:
-    """What a search says of a scope."""
+    """The report of searching a scope."""
     return search(scope.build())
 
 
@@ -222,7 +222,7 @@ def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> Non
 
 
 def silent_returns() -> set[tuple[str, int]]:
-    """Where a law says yes because it does not speak: its name and the line."""
+    """The invariant's name and the line of each early `return True` in the invariants."""
     return {
         (law.name, line.lineno)
         for page in files("malachi_model.spec.laws").iterdir()
@@ -238,9 +238,9 @@ def silent_returns() -> set[tuple[str, int]]:
 
 
 def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], set[str]]:
-    """Of the laws with guards those that were asked, and those that a guard let hold.
+    """Run `judge`. Return the invariants with guards that ran, and those that returned early.
 
-    And of these last the ones whose premise was met all the same.
+    The third set has those that returned early although their precondition was met.
     """
     silent, known = silent_returns(), premises()
     guarded = {name for name, _ in silent}

@@ -1,4 +1,4 @@
-"""FenceCore gives the counts that are known of it."""
+"""FenceCore, the small benchmark model of fencing, has its known state counts."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ LATER = Segment(is_sealed=False, start=2, length=0)
 
 
 def only(model: Model, clause: str) -> Model:
-    """Answer the model with the laws of one clause."""
+    """Return the model with the laws of one clause."""
     return replace(model, laws=tuple(law for law in model.laws if law.clause == clause))
 
 

@@ -1,4 +1,4 @@
-"""The world: its bounds, its steps, its faults, and that it counts the same every day."""
+"""The model of producing and rolling: its bounds, steps and faults, and repeatable counts."""
 
 import json
 import os
@@ -23,7 +23,7 @@ from malachi_model.spec.truth import Acknowledged
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
         self.parts = dict(model.initial)
@@ -46,7 +46,7 @@ class Run:
 
 
 def run(scope: str) -> Run:
-    """The world of a scope, at its start."""
+    """A `Run` in the initial state of the named scope."""
     bounds = settings_named(scope)
     assert bounds is not None
     return Run(build_model(scope, bounds))

@@ -1,4 +1,4 @@
-"""What the world comes to in the end, and which fairness that takes."""
+"""Liveness of rolls, refreshes and held batches, and the fairness that each needs."""
 
 from dataclasses import replace
 
@@ -21,13 +21,13 @@ ALONE = World(batches=((1,), ()), faults=1, settles="owed rolls")
 
 
 def settling(rules: Rules = REFERENCE, bounds: World = ALONE) -> Model:
-    """Answer a world with its progress goals alone: no law and no goal speaks first."""
+    """A model of pending rolls that checks only liveness, so that nothing else fails first."""
     model = build_model("settling", bounds, rules)
     return replace(model, laws=(), step_laws=(), goals=(), expected_dead=frozenset())
 
 
 def broken(model: Model) -> set[str]:
-    """Answer the progress goals that are broken, without the name of the frontend."""
+    """The names of the violated liveness properties, without their common prefix."""
     return {
         law.name.removeprefix("an_owed_roll_of_")
         for law in search(model).laws
@@ -58,7 +58,7 @@ def test_a_roll_can_stay_pending_if_any_fairness_assumption_is_dropped(rule: str
 
 
 def behind(rules: Rules = REFERENCE) -> Model:
-    """Answer a world of a frontend that is behind, with its progress goals alone."""
+    """A model of a frontend with stale metadata that checks only liveness."""
     model = model_named("renewing", rules)
     return replace(model, laws=(), step_laws=(), goals=(), expected_dead=frozenset())
 
@@ -71,7 +71,7 @@ HEARS = "an_answer_to_f2_1_makes_the_range_readable_at_last"
 def recovered_silently(
     front: Frontend, range_id: RangeId, end: Offset, floor: Sequence
 ) -> Frontend:
-    """A recovery that does not end the wait."""
+    """A defect: a recovery learns the end, but leaves the range marked as unrecovered."""
     seeded = refreshing.seed_range_state(front, range_id, end, floor)
     return replace(seeded, unrecovered=front.unrecovered)
 

@@ -1,4 +1,4 @@
-"""The world of consumers: its steps, its laws, its bounds, and what it finds."""
+"""The model of consumers: its steps, invariants and bounds."""
 
 import re
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ from malachi_model.spec.vocabulary import Cursor, Offset, Page
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
         self.parts = dict(model.initial)
@@ -56,12 +56,12 @@ class Run:
 
 
 def read(future: Left, **settings: object) -> World:
-    """A world in which pages of one or two records are read."""
+    """The settings of a scope in which a consumer reads pages of one or two records."""
     return World(batches=(), refreshes=(), budgets=(1, 2), future=future, **settings)
 
 
 def run(scope: str) -> Run:
-    """The world of a scope, at its start."""
+    """A `Run` in the initial state of the named scope."""
     bounds = settings_named(scope)
     assert bounds is not None
     return Run(build_model(scope, bounds, rules_of(scope)))

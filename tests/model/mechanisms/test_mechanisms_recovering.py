@@ -1,4 +1,4 @@
-"""The worlds of restarts and of expiry: what is forgotten, recovered, removed."""
+"""The models of frontend restarts, recovery and segment expiry."""
 
 from dataclasses import replace
 
@@ -29,7 +29,7 @@ from malachi_model.spec.vocabulary import Offset
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
         self.parts = dict(model.initial)

@@ -1,4 +1,4 @@
-"""The world in which every replica is a store of its own, and its coordinator."""
+"""The model with a separate store for each replica: failover, healing and retention."""
 
 from collections.abc import Mapping
 
@@ -14,7 +14,7 @@ from malachi_model.checker.search.model import Outcome
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, scope: str) -> None:
         model = model_named(scope)

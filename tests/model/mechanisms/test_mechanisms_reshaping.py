@@ -1,4 +1,4 @@
-"""The world of splits and merges: its steps, its bounds, and what it finds."""
+"""The model of splits and merges: its steps and bounds."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -24,7 +24,7 @@ SMALL = replace(settings_by_name()["split"], batches=(("0",), ("1",)), refreshes
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
         self.parts = dict(model.initial)
@@ -47,7 +47,7 @@ class Run:
 
 
 def run(scope: str) -> Run:
-    """The world of a scope, at its start."""
+    """A `Run` in the initial state of the named scope."""
     bounds = settings_named(scope)
     assert bounds is not None
     return Run(build_model(scope, bounds, rules_of(scope)))

@@ -1,4 +1,4 @@
-"""The worlds of views: what is commanded, journaled, read late, replayed and placed."""
+"""The models of cached metadata: commands, the journal, late reads and replay."""
 
 import pytest
 
@@ -32,7 +32,7 @@ QUICK = [
 
 
 class Run:
-    """A world that is walked by hand."""
+    """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
         self.parts = dict(model.initial)
@@ -63,7 +63,7 @@ class Run:
 
 
 def run(bounds: World) -> Run:
-    """A world with these bounds, at its start."""
+    """A `Run` in the initial state of a model with these bounds."""
     return Run(build_model("by hand", bounds))
 
 

@@ -39,10 +39,12 @@ HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
 
 
 def tasks_in(scope):
+    """The tasks of all actors in the script of a named scope."""
     return [task for tasks in actors_of(settings_named(scope).script).values() for task in tasks]
 
 
 def searched_with_labels(scope):
+    """Search a named scope, and return the report and the labels of all its transitions."""
     model, labels = scope_named(scope).build(), set()
 
     def noting(step):

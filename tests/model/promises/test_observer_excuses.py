@@ -1,4 +1,4 @@
-"""Each excuse of the observer ends, and suspends one condition while it lasts."""
+"""A fault suspends only one condition of the client invariants, and only while it lasts."""
 
 import re
 from dataclasses import replace
@@ -50,12 +50,14 @@ PASSING = {
 
 
 def refusing(plan, front, topic, records, *effects):
+    """A defect: a produce of the record z0 always fails."""
     if records[0].value == b"z0":
         return front, Failed("no")
     return plan(front, topic, records, *effects)
 
 
 def forgetting(append, copies, *given):
+    """A defect: the record z0 is acknowledged, but only the first replica keeps it."""
     after, reply = append(copies, *given)
     if given[2][0].value != b"z0":
         return after, reply
@@ -63,6 +65,7 @@ def forgetting(append, copies, *given):
 
 
 def hiding(read, *given):
+    """A defect: reads leave out the record z0."""
     page = read(*given)
     if not isinstance(page, Page):
         return page
@@ -72,6 +75,7 @@ def hiding(read, *given):
 
 
 def broken(changes, *acts, together=()):
+    """The invariant that the repaired protocol with `changes` violates in this script, or None."""
     script = Script(first=(*WRITTEN, *acts), together=together, last=(), brokers=3, replicas=3)
     model = scripted_model("", script, 0, with_changes(add_repairs(RAFT), changes))
     trace = search(judged_by(model, INVARIANTS.keys())).trace
@@ -141,6 +145,7 @@ class Trial(NamedTuple):
 
 
 def without_q0(read, *given):
+    """A defect: reads leave out the record q0."""
     page = read(*given)
     if not isinstance(page, Page):
         return page
@@ -148,6 +153,7 @@ def without_q0(read, *given):
 
 
 def with_a_stranger(read, front, range_id, cursor, *given):
+    """A defect: a read from the start returns an extra record that nobody produced."""
     page = read(front, range_id, cursor, *given)
     records = page.records if isinstance(page, Page) else ()
     stranger = replace(record_named("z0"), offset=9)

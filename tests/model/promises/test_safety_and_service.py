@@ -45,10 +45,12 @@ def broken(script, faults=0, *, without="", changes=None):
 
 
 def run(*first, **settings):
+    """A script that takes these actions in order, by default with no final actions."""
     return Script(first, **{"last": (), "messages": "apart", **settings})
 
 
 def away_and_back(there, **settings):
+    """Script settings in which a replica's move from b1 to `there` races with the move back."""
     moves = (f"f1 replaces b1 by {there} in r0.s0",), (f"f2 replaces {there} by b1 in r0.s0",)
     return {"together": moves, "last": ("the audit",), **settings}
 
@@ -291,6 +293,7 @@ def test_the_fewest_brokers_return_that_leave_each_segment_a_majority(replicas, 
 
 
 def log(start, count):
+    """A log of `count` records from the offset `start`."""
     return store.append(Log(start), (Record(None, b"x"),) * count)[0]
 
 

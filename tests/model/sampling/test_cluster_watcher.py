@@ -34,11 +34,13 @@ def edit_from(file, now, before):
 
 
 def first_seen(watcher, is_wanted):
+    """The first seed whose observed run satisfies `is_wanted`, and that observation."""
     seen = ((seed, watcher.watch(Trial(seed))) for seed in range(60))
     return next(each for each in seen if is_wanted(each[1]))
 
 
 def drawn_run(seed):
+    """Play the random run of a seed on the repaired protocol, and return its player."""
     dice = Dice(seed)
     player = Player(draw_cluster(dice), REPAIRED.sampler().rules)
     player.begun = []
@@ -48,6 +50,7 @@ def drawn_run(seed):
 
 @pytest.fixture(scope="module")
 def refactoring():
+    """An edit of the coordinator's rules that does not change their behaviour."""
     return edit_from(
         "coordinating.py", "replica_set[0] not in live", "replica_set[0] not in [*live]"
     )

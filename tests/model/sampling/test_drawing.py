@@ -29,6 +29,7 @@ HELD += ("f1 produces c0 at once",)
 
 
 def played(*lines, rules=DOCUMENTED, **settings):
+    """Play the lines of a script, and return the player. Only the last may violate anything."""
     player = Player(Script(messages="apart", **settings), rules)
     for number, line in enumerate(lines, 1):
         assert not player.broken
@@ -37,6 +38,7 @@ def played(*lines, rules=DOCUMENTED, **settings):
 
 
 def broken_at_the_end(*lines, **settings):
+    """Play the lines, finish the run, and return the names of the violated invariants."""
     player = played(*lines, **settings)
     player.finish()
     return player.broken

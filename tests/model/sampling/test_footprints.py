@@ -14,6 +14,7 @@ RULES = rules_with(frozenset())
 
 
 def played(*steps):
+    """Split the root range on three brokers, play the steps, and return the player."""
     script = Script(
         brokers=3, replicas=3, messages="apart", steps=("1: f1 splits r0 at once", *steps)
     )

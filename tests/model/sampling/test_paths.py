@@ -30,6 +30,7 @@ CLUSTERS = [
 
 
 def replayed(run, rules):
+    """Play the steps of a script with the given rules, and return the player."""
     player = Player(run, rules)
     for line in run.steps:
         player.play(parse_step(line))

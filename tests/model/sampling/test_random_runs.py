@@ -37,6 +37,7 @@ ALL = frozenset(REPAIRS)
 
 
 def searched(steps, repairs=ALL, **settings):
+    """Search the scope that consists of these steps, and return the report."""
     script = Script(messages="apart", steps=tuple(steps), **settings)
     return search(scope_named(name_of_run(script, repairs)).build())
 
@@ -293,6 +294,7 @@ def test_a_record_beyond_one_fenced_follower_is_still_of_the_same_segment():
 
 
 def played(*lines, **settings):
+    """Play the lines of a script with all repairs, and return the player."""
     player = ClusterSampler(ALL).new_player(1, Script(messages="apart", **settings))
     for number, line in enumerate(lines, 1):
         player.play(parse_step(f"{number}: {line}"))
@@ -322,6 +324,7 @@ def test_damage_spares_a_majority_of_the_replicas_that_a_late_move_lists(replica
 
 
 def duplicated_during_a_migration(line):
+    """Steps in which a command is sent during a migration, and its duplicate arrives after it."""
     steps = ("1: t is held by its vnode", f"2: f1 {line} is duplicated")
     return (*steps, "3: t is released by its vnode", "2: goes on")
 
@@ -356,6 +359,7 @@ def test_the_duplicate_of_a_refused_commit_is_a_commit_without_an_answer():
 
 
 def overtaken_commit(late, confirmed):
+    """Steps in which a commit of the offset `late` arrives after a commit of `confirmed`."""
     return (
         f"1: f2 commits r0 at {late} for g at once, but commit_offset is late",
         f"2: f1 commits r0 at {confirmed} for g",

@@ -41,6 +41,7 @@ class ForbidsRolls(Player):
 
 @pytest.fixture
 def shrink(monkeypatch):
+    """A function that plays `SCRIPT` with a seeded defect, and returns the shrunk steps."""
     sampler = SealsTooShort(frozenset(REPAIRS))
     monkeypatch.setattr(
         SealsTooShort, "new_player", lambda self, _seed, script: ForbidsRolls(script, self.rules)

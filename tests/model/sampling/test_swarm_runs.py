@@ -42,6 +42,7 @@ NOT_DRAWN = {
 
 
 def run_of(seed, *kinds, **settings):
+    """Play a random run that is limited to these kinds of actions, and return the player."""
     script = Script(messages="apart", unreliable=UNRELIABLE)
     plain = {setting.name: setting.plain for setting in SETTINGS}
     player = Player(script, REPAIRED.sampler().rules)

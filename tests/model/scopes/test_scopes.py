@@ -1,4 +1,4 @@
-"""What every scope says of itself: its bounds, what needs them, and that they are felt."""
+"""Each scope documents its bounds, says why it needs them, and reports whether they are hit."""
 
 import re
 
@@ -63,7 +63,7 @@ KNOWN = {defect.name for defect in DEFECTS} | {finding.name for finding in FINDI
 
 
 def judged_by(model) -> set[str]:
-    """The laws, goals and rules of a world."""
+    """The names of a model's invariants, goals and rules."""
     return {
         *(law.name for law in model.laws),
         *(law.name for law in model.step_laws),

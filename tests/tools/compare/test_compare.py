@@ -24,6 +24,7 @@ ALONE = ("--skip=findings", "--skip=scenarios")
 
 @pytest.fixture
 def copy(tmp_path):
+    """A temporary copy of the source folders, which a test may edit."""
     for each in ("spec", "reference", "checker"):
         ignored = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / each, tmp_path / "a copy" / each, ignore=ignored)
@@ -42,6 +43,8 @@ def edit(file, name, code):
 
 @pytest.fixture
 def compared(capsys):
+    """A function that runs `compare`, and returns its exit code and validated JSON report."""
+
     def compare(*arguments):
         code = run(["compare", *map(str, arguments), "--format=json"])
         report = json.loads(capsys.readouterr().out)

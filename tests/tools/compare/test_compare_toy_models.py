@@ -28,7 +28,7 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
 def parted(old, new, laws=()):
-    """By kind of parting, how many steps lead to the nearest."""
+    """Compare two models. Return the length of the shortest run to each kind of difference."""
     product = Product(old, new, ValueComparer(), set(), laws)
     search(product.model)
     kinds = [each.kind for each in product.partings.values()]
@@ -75,6 +75,7 @@ def test_reported_differences_match_a_brute_force_comparison_of_runs():
 
 
 def flipping(rule, **more):
+    """A toy model with the variable `bit`, any further variables, and `rule` as its only step."""
     parts = {"bit": 0, **more}
     return Model("flip", parts, (Step("flip", "flip", (*parts,), (*parts,), rule),))
 
@@ -109,6 +110,7 @@ def test_an_invariant_that_holds_in_only_one_version_is_a_difference():
 
 
 def value(name, **held):
+    """An instance of a new frozen dataclass with this name and these fields."""
     return make_dataclass(name, held, frozen=True)(**held)
 
 
@@ -245,6 +247,7 @@ def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, golden):
 
 
 def difference(kind, text="x"):
+    """A difference between two versions that has `text` in each of its texts."""
     return VersionDifference(
         kind, Origin(text, text), (text,), VersionEnding(text), VersionEnding(None)
     )
@@ -266,6 +269,7 @@ def test_the_direction_of_a_change_follows_from_runs_and_verdicts(kinds, verdict
 
 
 def failure(text):
+    """The conclusion of a check with one failed item."""
     return conclude(Checklist("toy protocol", "", [Failed(text, text)]))
 
 

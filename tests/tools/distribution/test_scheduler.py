@@ -64,6 +64,7 @@ BROKEN, SPLIT = "client-roll", "open-empty-repaired:acts=2,faults=0"
 
 @contextmanager
 def started(folder, *arguments):
+    """Run a Dask process on the loopback, and kill it when the context ends."""
     command = [sys.executable, "-m", "dask", *arguments, *LOOPBACK]
     variables = {
         "ACCIDENTS": str(folder),
@@ -127,12 +128,14 @@ class Dask:
 
 @pytest.fixture(scope="module")
 def dask(tmp_path_factory):
+    """A local Dask cluster, whose processes end with the fixture."""
     with ExitStack() as stack:
         yield Dask(tmp_path_factory.mktemp("dask"), stack)
 
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
+    """A copy of the project whose `record_seal` is off by one, and calls into `ACCIDENTS`."""
     made = Checkout(tmp_path_factory.mktemp("edited"))
     made.variables |= {
         "MALACHI_MODEL_NO_CACHE": "1",
@@ -147,6 +150,7 @@ def copy(tmp_path_factory):
 
 
 def reported(copy, command, *arguments):
+    """Run a command in the copy. Return its exit code and JSON report, with timings zeroed."""
     done = copy.run(command, *arguments, "--format", "json")
     assert done.stdout, done.stderr
     validator(command).validate(json.loads(done.stdout))

@@ -32,6 +32,7 @@ GIVEN = {"checkpoint": None, "symmetry": False, "resume": False}
 
 
 def reported(capsys, command, *arguments):
+    """Run a command, and return its exit code and its validated JSON report."""
     code = run([command, *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
     validator(command).validate(report)

@@ -49,6 +49,7 @@ def names(things):
 
 
 def with_titles(things):
+    """The name and the title of each item, in one list."""
     return [name for each in things for name in (each.name, each.title)]
 
 

@@ -45,6 +45,7 @@ END = MOST_STEPS
 
 
 def look(link, **asked):
+    """Request the explorer's screen for a link."""
     return handle_request(ScreenRequest(str(link), **asked))
 
 
@@ -58,14 +59,17 @@ def after(link, *beginnings):
 
 
 def finished(name):
+    """The screen after all tasks of the named lesson are done."""
     return after(name, *(task.step for task in lessons()[name].tasks))
 
 
 def picture(screen, side=0):
+    """The picture of the cluster on an explorer screen, as text."""
     return "\n".join(box_lines(screen.sides[side].picture))
 
 
 def verdict_when_saved(screen):
+    """Save the screen's run as a case, run that case, and return its verdict."""
     return call_cases.run_case(parse(look(screen.link, save=True).saved)).verdict
 
 

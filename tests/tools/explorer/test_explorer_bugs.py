@@ -25,6 +25,7 @@ IN_SCENARIOS = [each for each in BUGS.values() if each.scenarios]
 
 
 def assert_opens_with_its_run(bug):
+    """Assert that the explorer opens a bug by name, with a run that ends in a violation."""
     screen = handle_request(ScreenRequest(bug.name))
     end = handle_request(ScreenRequest(screen.link, at=len(screen.labels) - 1))
 

@@ -18,6 +18,7 @@ END_OF_FLIGHT = """(message) => {
 
 
 def open_film(page, server, link, motion="reduce"):
+    """Open a link of the explorer in a desktop-sized window, at the fastest playback speed."""
     page.emulate_media(reduced_motion=motion)
     page.set_viewport_size({"width": 1440, "height": 900})
     page.goto(f"{server.address}#{link}")
@@ -25,25 +26,30 @@ def open_film(page, server, link, motion="reduce"):
 
 
 def node(page, name):
+    """The element that draws the named node."""
     return page.locator(f".node:has([data-name='{name}'])")
 
 
 def pick(page, owner, words):
+    """Open the menu of the element `owner`, and click the entry that contains `words`."""
     tap(page, owner)
     tap(page, page.locator("#menu[open] button", has_text=words).first)
 
 
 def wait_for_pause(page):
+    """Wait until playback has stopped and all animations have finished."""
     page.wait_for_function("!playing", polling=100)
     page.evaluate("queue.then(() => Promise.all(document.getAnimations().map(it => it.finished)))")
 
 
 def play(page):
+    """Click the play button, and wait until playback stops."""
     tap(page, page.locator("#play"))
     wait_for_pause(page)
 
 
 def assert_all_is_in_view(page):
+    """Assert that the elements `IN_VIEW` can be reached without scrolling."""
     hidden = f"all => all.filter(it => !({IS_IN_REACH})(it)).map(it => it.outerHTML)"
     assert page.locator(IN_VIEW).evaluate_all(hidden) == []
     assert page.locator("html, #stage, .keepers").evaluate_all(

@@ -20,14 +20,17 @@ from tests.target.test_target_explorer import ask, choose
 
 
 def end_of(name):
+    """The explorer's panel at the last step of the named run."""
     return ask(name, at=MOST_STEPS).sides[0]
 
 
 def drawn(panel):
+    """The picture of a panel, as text."""
     return "\n".join(box_lines(panel.picture))
 
 
 def cited(violation):
+    """The ids of the rules that a violation cites as its cause."""
     return [each.id for each in violation.cause.clauses]
 
 
@@ -118,6 +121,7 @@ def test_a_wrong_read_marks_only_the_records_that_make_it_wrong(read, law, marke
 
 
 def assert_looks_like_a_failure(name):
+    """Assert that each violation has a cause and does not quote its invariant. Return them."""
     violations = end_of(name).violations
     for each in violations:
         assert each.invariant

@@ -25,11 +25,13 @@ S0 = [["t", 0], 0]
 
 
 def entry(index, *command, reply="ok"):
+    """A log event for the control plane's command at this Raft index."""
     place = {"event": "command", "node": "raft", "time": 1000 * index, "index": index}
     return place | {"command": command, "reply": reply}
 
 
 def stored(name, reply, segment=S0, **more):
+    """A log event of the store b1."""
     return {"event": name, "node": "b1", "time": 3020, "segment": segment, "reply": reply} | more
 
 
@@ -46,10 +48,12 @@ def night(length=2):
 
 
 def text_of(lines):
+    """The events as JSON lines."""
     return "".join(f"{json.dumps(each)}\n" for each in lines)
 
 
 def opened(lines):
+    """The explorer's screen for a log with these events."""
     return look(link_with_file("log", text_of(lines)))
 
 

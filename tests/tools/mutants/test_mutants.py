@@ -68,7 +68,7 @@ CHANGES = {
 
 
 def page(folder: Path, source: str) -> Module:
-    """A module of a house of its own."""
+    """Write the source as the only module of a temporary `reference` folder."""
     path = folder / "reference" / "some.py"
     path.parent.mkdir(exist_ok=True)
     path.write_text(source, "utf-8")
@@ -76,7 +76,7 @@ def page(folder: Path, source: str) -> Module:
 
 
 def changed(folder: Path, source: str, operator: str) -> set[str]:
-    """What an operator makes of a module."""
+    """The sources of all mutants that one mutation operator makes of `source`."""
     made = mutants_of(page(folder, source).path.parent)
     return {mutant.source for mutant in made if mutant.name.split(":")[2] == operator}
 
@@ -263,6 +263,7 @@ RESULT = MutantScore(SITES, ENTRIES, (LISTED,), is_whole=True)
 
 
 def exit_code_for(result):
+    """The exit code of `mutants` for this result."""
     return conclude(mutants_checklist(result, None, is_interrupted=False)).exit_code
 
 

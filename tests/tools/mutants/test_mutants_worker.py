@@ -45,7 +45,7 @@ FENCES = "tests/reference/test_rolling_fences.py"
 
 @pytest.fixture(scope="module")
 def pool() -> Iterator[Pool]:
-    """One server of a few tests."""
+    """A pool with one worker process, which runs one file of tests."""
     with Pool(ROOT, [FENCES], 1) as served:
         yield served
 
@@ -124,7 +124,7 @@ def test_probes_say_which_statements_ran() -> None:
 
 
 def tried(pool: Pool, mutant: Mutant, scopes: list[tuple[str, float]]) -> Answer:
-    """What becomes of a mutant with all the tests of the pool, and then some scopes."""
+    """Run the pool's tests and then these scopes on a mutant, and return the verdict."""
     request = {
         "name": mutant.name,
         "module": mutant.page.name,
@@ -153,6 +153,7 @@ def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
 
 
 def endless_mutant_tried(pool: Pool, seconds: float) -> Answer:
+    """Run the tests on a mutant that loops forever, with a time limit for each test."""
     mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
     request: dict[str, Any] = {"name": "", "module": "rolling", "source": endless.source}

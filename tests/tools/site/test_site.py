@@ -72,6 +72,7 @@ parsed = cache(Html)
 
 
 def write(folder, files):
+    """Write texts to their relative paths under `folder`, and return the folder."""
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, "utf-8")
@@ -155,6 +156,7 @@ def test_a_folder_with_files_of_others_is_refused(tmp_path):
 
 
 def files_in(folder):
+    """The text of each file under the folder by relative path, except for the file `LIST`."""
     found = (each for each in folder.rglob("*") if each.is_file() and each.name != LIST)
     return {each.relative_to(folder).as_posix(): each.read_text() for each in found}
 
@@ -441,6 +443,7 @@ def page(whole):
 
 
 def results(page, query, site=""):
+    """Search the site in the browser, and return the links of the results in order."""
     page.goto(f"{site}search.html?q={query}")
     page.wait_for_selector("text=/Search finished|did not match/")
     page.wait_for_load_state("networkidle")

@@ -1,4 +1,4 @@
-"""Each law notices a change that nothing else notices, or the list says why it stays."""
+"""Each invariant catches a defect that no other does, or has a listed reason to be kept."""
 
 import json
 from collections import Counter
