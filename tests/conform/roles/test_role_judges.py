@@ -221,14 +221,16 @@ def test_a_store_that_sends_all_unconfirmed_records_with_each_batch_is_too_costl
 
 
 @pytest.mark.slow
-def test_a_vnode_that_answers_the_newest_producer_first_starves_another(tmp_path):
+def test_a_vnode_that_lets_the_newest_producers_go_first_breaks_the_rule_of_turns(tmp_path):
     def newest_first(node, event):
         after, sends = vnode.step(node, event)
-        return after, sends[::-1] if may_open_a_segment(event) else sends
+        if may_open_a_segment(event) and any(getattr(it, "must_yield", False) for _, it in sends):
+            sends = tuple(m.Send(to, replace(it, must_yield=not it.must_yield)) for to, it in sends)
+        return after, sends
 
     failure = first_failure(programs_of("vnode", tmp_path, newest_first), ["crowd"])
 
-    assert "every_valid_request_succeeds" in failure.rule
+    assert "TGT-67" in failure.rule
 
 
 def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path):

@@ -188,8 +188,9 @@ def test_a_cluster_refuses_wrong_programs(programs):
         Cluster(programs=programs)
 
 
-def test_a_cluster_with_a_program_of_revision_2_runs_that_revision(tmp_path):
-    unpack(DATA / "b518dc47" / "files.tgz", tmp_path)
+@pytest.mark.parametrize("release", ["b518dc47", "8c3ac871"], ids=["revision-2", "revision-3"])
+def test_a_cluster_with_a_program_of_an_earlier_revision_runs_that_revision(release, tmp_path):
+    unpack(DATA / release / "files.tgz", tmp_path)
     programs = {"coordinator": ["node", tmp_path / "programs/coordinator.js"]}
     keeps_nothing = Policy(retention=RetentionPolicy(max_bytes=0))
 
@@ -199,5 +200,5 @@ def test_a_cluster_with_a_program_of_revision_2_runs_that_revision(tmp_path):
         cluster.roll("t")
         cluster.settle()
 
-        # Today's rules would demand that its `Expire` names the topic's limits.
+        # Today's rules would demand that an `Expire` of revision 2 names the topic's limits.
         assert cluster.segments("t") == []
