@@ -26,8 +26,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
-from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.record_format import RulesRecord, encode_record
 from testbed.checkouts import ROOT, Checkout
 
 BASES = ROOT / "tests/data/patch_bases"
@@ -48,7 +48,7 @@ class PatchError(Exception):
 def patched(copy: Checkout, patch: Path) -> Iterator[None]:
     """Apply a patch to the rules of a copy for a while. Raises PatchError."""
     folder, kept = copy.root / "reference", copy.root.parent / "unpatched"
-    record = copy.root / recorded_rules.PATH.relative_to(INSTALLED)
+    record = copy.root / recorded_rules.FILE
     recorded, today, commit = record.read_bytes(), _read(folder), commit_of(patch)
     terms = (copy.root / TERMS).read_text("utf-8")
     base = today if commit is None else rules_at(commit)
@@ -59,10 +59,12 @@ def patched(copy: Checkout, patch: Path) -> Iterator[None]:
         if commit is not None:
             older = f"{terms}CURRENT = terms_of({REVISION_AT[commit]})\n"
             (copy.root / TERMS).write_text(older, "utf-8")
-            with ZipFile(record, "w") as archive:
-                for name, text in with_additions(base, base, today).items():
-                    if not name.endswith("__init__.py"):
-                        archive.writestr(name, text)
+            sources = {
+                name: text.encode()
+                for name, text in with_additions(base, base, today).items()
+                if not name.endswith("__init__.py")
+            }
+            record.write_bytes(encode_record(RulesRecord(sources, replaced={})))
         yield
     finally:
         record.write_bytes(recorded)

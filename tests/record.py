@@ -28,6 +28,7 @@ from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
+from malachi_model.checker.versions import recorded_rules
 from tests.support.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -39,7 +40,6 @@ RECORDS = (
     *(SCOPES_FILE, "checker/model/scopes/layers.txt", "checker/model/scopes/counts.txt"),
     *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
 )
-RULES_FILE = "checker/model/findings/recorded_rules.zip"
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""
 
@@ -171,8 +171,11 @@ def record_proof() -> None:
 
 def main(limit: int | None = None) -> str | None:
     """Record the sizes, listed mutants, pictures, pages and proof; return why not, or None."""
+    records = [ROOT / each for each in (*RECORDS, recorded_rules.FILE)]
+    if recorded_rules.ZIP_PATH.exists():
+        records.append(recorded_rules.ZIP_PATH)
     try:
-        with restored_on_error([ROOT / each for each in (*RECORDS, RULES_FILE)]):
+        with restored_on_error(records):
             left = record_sizes(limit)
     except RefusedError as error:
         return f"nothing is recorded: {error}"

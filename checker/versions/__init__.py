@@ -3,8 +3,8 @@
 `check`, `prove` and `compare` all ask the same questions after an edit: what differs from the rules
 that were last accepted, and has that code run? Each question has one answer, in one module.
 
-- The baseline: `recorded_rules` keeps the accepted rules. `snapshots` makes sure that a record is
-  of the source that a run has tried.
+- The baseline: `recorded_rules` keeps the accepted rules, in a `record_format`. `snapshots` makes
+  sure that a record is of the source that a run has tried.
 - The diff: `definitions` finds the functions and constants that differ, and `branches` the parts of
   a function. `declarations` picks the edits that no run would show, and `edited_numbers` the
   limits that runs should try.

@@ -4,12 +4,11 @@ They are the one baseline of the rules: *edited* always means "differs from the 
 whether `check`, `prove` or a report of a failure says so. For example, an edit stays an edit after
 it is committed, and ceases to be one when `check --record` accepts it.
 
-Git cannot merge two versions of a zip file. So if two branches each record an edit, their merge
-has to keep one of the two records, and the other branch's edit counts as an edit again.
+A merge never combines two records (see `record_format`). If two branches each record an edit, their
+merge has to keep one of the two records, and the other branch's edit counts as an edit again.
 
 The copy ships with the package, because a wheel has no git history, and in CI the edit is already
-committed. It is a zip file, which Python can import, and which a search or a replacement in the
-source does not touch.
+committed.
 """
 
 import sys
@@ -18,19 +17,32 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
-from io import BytesIO
-from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import spec_from_loader
+from zipfile import BadZipFile
 
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
+from malachi_model.checker.versions.record_format import (
+    RulesRecord,
+    decode_record,
+    decode_zip_record,
+    encode_record,
+)
 
-PATH = INSTALLED / "checker/model/findings/recorded_rules.zip"
+FILE = "checker/model/findings/recorded_rules.txt"
+PATH = INSTALLED / FILE
+ZIP_FILE = "checker/model/findings/recorded_rules.zip"
+"""Where earlier releases keep the record.
+
+If a user has recorded an edit with one of them, git leaves this file in place during an upgrade.
+It then holds what that user has accepted, so it is the record until the next one is written.
+"""
+ZIP_PATH = INSTALLED / ZIP_FILE
 TARGET = "target/"
-_REPLACED = "replaced/"
-"""The archive's folder with the old text of each module that the last accepted edit changed."""
 
 
 def current_sources() -> dict[str, bytes]:
@@ -42,7 +54,7 @@ def current_sources() -> dict[str, bytes]:
 
 def recorded_sources() -> Mapping[str, bytes]:
     """Return the recorded modules, by file name. Raises CommandError if they cannot be read."""
-    return {name: text for name, text in _read_archive().items() if not name.startswith(_REPLACED)}
+    return _read_record().sources
 
 
 def sources_before_last_edit() -> Mapping[str, bytes]:
@@ -50,19 +62,19 @@ def sources_before_last_edit() -> Mapping[str, bytes]:
 
     The proof usually comes after `check --record`, and has to know which edit that accepted.
     """
-    # The replaced texts come last in the archive, so they overwrite the newer ones of their names.
-    return {name.removeprefix(_REPLACED): text for name, text in _read_archive().items()}
+    record = _read_record()
+    return {**record.sources, **record.replaced}
 
 
-def _read_archive() -> dict[str, bytes]:
-    """Return the files of the archive, those of `_REPLACED` last."""
+def _read_record() -> RulesRecord:
+    """Read the record, in either format. Raises CommandError."""
+    path, decode = (ZIP_PATH, decode_zip_record) if ZIP_PATH.exists() else (PATH, decode_record)
     try:
-        with ZipFile(PATH) as archive:
-            return {name: archive.read(name) for name in archive.namelist()}
+        return decode(path.read_bytes())
     except (OSError, BadZipFile, EOFError, RuntimeError, ValueError, zlib.error) as error:
         raise CommandError(
-            f"{PATH} cannot be read ({error}): restore it, or run"
-            " `malachi-model check --record-rules`"
+            f"{path} cannot be read ({error}): restore the whole file from one commit, or accept"
+            " today's rules unchecked with `malachi-model check --record-rules`"
         ) from None
 
 
@@ -113,20 +125,22 @@ def record_rules(sources: Mapping[str, bytes]) -> None:
     with locked(PATH):
         replaced: dict[str, bytes] = {}
         with suppress(CommandError):  # a damaged record is overwritten
-            if recorded_sources() == sources:
+            if recorded_sources() == sources and not ZIP_PATH.exists():
                 return
             replaced = _replaced_by(sources)
-        packed = BytesIO()
-        with ZipFile(packed, "w") as archive:
-            for name, source in {**sources, **replaced}.items():
-                # A bare `ZipInfo` has a fixed date, so the same rules give the same archive.
-                archive.writestr(ZipInfo(name), source, ZIP_DEFLATED)
-        write_file(PATH, packed.getvalue())
+        write_file(PATH, encode_record(RulesRecord(sources, replaced)))
+        try:
+            ZIP_PATH.unlink(missing_ok=True)
+        except OSError as error:
+            raise CommandError(
+                f"{ZIP_PATH} hides the new record, and cannot be removed ({error.strerror}):"
+                " delete it"
+            ) from None
     are_rules_edited.cache_clear()
 
 
 def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Return the content of the folder `_REPLACED` once these rules are recorded."""
+    """Return the old text of each module whose code changes if these rules are recorded."""
     recorded, replaced = recorded_sources(), {}
     for name in sorted({*recorded, *sources}):
         old, new = recorded.get(name, b""), sources.get(name, b"")
@@ -134,9 +148,9 @@ def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
             continue
         # Annotations count here, because the proof reads them.
         if _form(_decoded(old), is_typed=True) != _form(_decoded(new), is_typed=True):
-            replaced[_REPLACED + name] = old
+            replaced[name] = old
     # If only comments have changed, the last accepted edit is still the same one.
-    return replaced or {it: old for it, old in _read_archive().items() if it.startswith(_REPLACED)}
+    return replaced or dict(_read_record().replaced)
 
 
 def import_recorded_rules() -> None:
@@ -151,11 +165,39 @@ def import_recorded_rules() -> None:
     compared.
     """
     package = import_module("malachi_model.reference")
-    # Import the parts that stay current before the archive goes to the front of the search path.
+    # Import the parts that stay current before the record takes over.
     import_module("malachi_model.reference.target")
     import_module("malachi_model.reference.hashing")
-    package.__path__.insert(0, str(PATH))
+    sys.meta_path.insert(0, _RecordFinder(recorded_sources()))
     for name in current_sources().keys() - recorded_sources().keys():
         if not name.startswith(TARGET):
             # None in `sys.modules` makes the import of that name fail.
             sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment] # Python allows it
+
+
+class _RecordFinder:
+    """An import hook that finds the modules of Malachi's protocol in the record."""
+
+    def __init__(self, sources: Mapping[str, bytes]) -> None:
+        self._loaders: dict[str, _TextLoader] = {}
+        for file, source in sources.items():
+            if not file.startswith(TARGET):
+                name = "malachi_model.reference." + file.removesuffix(".py").replace("/", ".")
+                self._loaders[name] = _TextLoader(name, str(PATH / file), source)
+
+    def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
+        """Return how to import a recorded module; None for any other module."""
+        loader = self._loaders.get(name)
+        return None if loader is None else spec_from_loader(name, loader)
+
+
+class _TextLoader(SourceFileLoader):
+    """Loads a module from memory. No file has its path, so Python caches no byte code for it."""
+
+    def __init__(self, name: str, path: str, source: bytes) -> None:
+        super().__init__(name, path)
+        self._source = source
+
+    def get_data(self, path: str) -> bytes:
+        """Return the content of a file, which for the module's own path is its source."""
+        return self._source if path == self.path else super().get_data(path)

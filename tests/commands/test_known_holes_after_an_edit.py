@@ -6,17 +6,17 @@ import re
 import subprocess
 import sys
 from contextlib import contextmanager
-from io import BytesIO
-from zipfile import ZipFile
 
 import pytest
 
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.record_format import RulesRecord, decode_record, encode_record
 from testbed.checkouts import Checkout
 
 pytestmark = pytest.mark.slow
 
-READING, RECORD = "reference/reading.py", "checker/model/findings/recorded_rules.zip"
+READING, RECORD = "reference/reading.py", recorded_rules.FILE
 REFRESHING = "reference/refreshing.py"
 HALF_READ = (
     "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once; 3: f1 produces c0 at once;"
@@ -184,9 +184,9 @@ def test_the_verdict_of_one_run_in_a_file_does_not_outlive_the_recorded_rules(co
 
 def test_a_module_that_the_record_lacks_is_not_taken_from_the_edited_rules(copy):
     with record_restored(copy) as record, half_read_counts_as_read(copy):
-        with ZipFile(BytesIO(record)) as whole, ZipFile(copy.root / RECORD, "w") as part:
-            for name in set(whole.namelist()) - {"reading.py"}:
-                part.writestr(name, whole.read(name))
+        sources = dict(decode_record(record).sources)
+        del sources["reading.py"]
+        (copy.root / RECORD).write_bytes(encode_record(RulesRecord(sources, replaced={})))
         done = copy.run("check", HALF_READ)
 
     assert "some runs cannot be replayed" in done.stderr
@@ -211,4 +211,4 @@ def test_a_damaged_record_is_named_in_one_line(copy):
         done = copy.run("check", HARMED_BY_A_HOLE)
 
     assert done.returncode not in {Exit.OK, Exit.BROKEN}
-    assert re.fullmatch(r"malachi-model: .*recorded_rules.zip cannot be read .*\n", done.stderr)
+    assert re.fullmatch(r"malachi-model: .*recorded_rules.txt cannot be read .*\n", done.stderr)

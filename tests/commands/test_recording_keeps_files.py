@@ -8,11 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions import recorded_rules
 from testbed.checkouts import COMMAND, Checkout
 
 pytestmark = pytest.mark.slow
 SCOPES = "checker/model/scopes/scopes.toml"
-RULES = "checker/model/findings/recorded_rules.zip"
+RULES = recorded_rules.FILE
 
 
 @pytest.fixture(scope="module")

@@ -6,12 +6,14 @@ from zipfile import ZipFile
 
 import pytest
 
+from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.record_format import decode_record
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
 
 PATCHES = sorted((ROOT / "tests/data").rglob("*.patch"))
 STORE = "reference/target/store.py"
-RECORD = "checker/model/findings/recorded_rules.zip"
+RECORD = recorded_rules.FILE
 
 
 def test_each_stored_patch_names_a_commit_and_each_stored_commit_is_named():
@@ -41,8 +43,8 @@ def test_the_edit_is_just_the_patch_even_if_todays_role_is_rewritten(tmp_path):
 
     with patched(copy, ROOT / "tests/data/design_changes/correct-new-message.patch"):
         edited = (copy.root / STORE).read_text("utf-8")
-        with ZipFile(copy.root / RECORD) as archive:
-            recorded = archive.read("target/store.py").decode()
+        sources = decode_record((copy.root / RECORD).read_bytes()).sources
+        recorded = sources["target/store.py"].decode()
 
     assert ("Hello" in edited, "Hello" in recorded) == (True, False)
     assert recorded.replace("LATER = 1\n", "") == rules_at("b518dc47")["target/store.py"]

@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-from zipfile import ZipFile
 
 import pytest
 from junitparser import JUnitXml
@@ -26,6 +25,7 @@ from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.record_format import RulesRecord, encode_record
 from malachi_model.checker.versions.rule_edits import rule_edit
 from malachi_model.reference.target.messages import Fence
 from testbed.checkouts import Checkout
@@ -59,12 +59,15 @@ def record_fences(monkeypatch, tmp_path):
     monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
     monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
-    monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.zip")
+    monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.txt")
+    monkeypatch.setattr(recorded_rules, "ZIP_PATH", tmp_path / "rules.zip")
 
     def record(text):
-        with ZipFile(recorded_rules.PATH, "w") as archive:
-            for name, source in recorded_rules.current_sources().items():
-                archive.writestr(name, source.replace(FENCES.encode(), text.encode()))
+        sources = {
+            name: source.replace(FENCES.encode(), text.encode())
+            for name, source in recorded_rules.current_sources().items()
+        }
+        recorded_rules.PATH.write_bytes(encode_record(RulesRecord(sources, replaced={})))
 
     return record
 
