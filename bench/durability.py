@@ -20,6 +20,7 @@ from malachi_model.checker.model.calls.rules import Rules
 from malachi_model.checker.prove.durability.needed_repairs import NEEDED
 from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
 from malachi_model.checker.prove.solving import smt_script
+from malachi_model.checker.versions.patching import code_patches, patched
 from testbed.defects.blind_defects import text_with
 from testbed.defects.large_defects import DEFECTS, seeded
 from testbed.reached_states import judge_search
@@ -68,14 +69,9 @@ def with_edit(defect: dict[str, str]) -> Iterator[None]:
     module = vars(import_module(f"malachi_model.{defect['file'][:-3].replace('/', '.')}"))
     edited = dict(module)
     exec(text_with(defect, Path(__file__).parents[1]), edited)  # noqa: S102 - the reference's source
-    codes = {name: each.__code__ for name, each in module.items() if isfunction(each)}
-    for name in codes:
-        module[name].__code__ = edited[name].__code__
-    try:
+    codes = {each: edited[name].__code__ for name, each in module.items() if isfunction(each)}
+    with patched(code_patches(codes)):
         yield
-    finally:
-        for name, code in codes.items():
-            module[name].__code__ = code
 
 
 def blind() -> bool:

@@ -10,7 +10,7 @@ stays true when lines move.
 import ast
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import cache
 from types import ModuleType
 from typing import NamedTuple
@@ -19,7 +19,8 @@ from malachi_model.checker.prove.edited_branches import edited_probes_in
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.branches import Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running, unexercised
+from malachi_model.checker.versions.patching import Patch, code_patches, patched
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, unexercised
 
 _EVENTS = {
     Kind.CALL: "it is called",
@@ -84,11 +85,12 @@ def probing(modules: Iterable[ModuleType], *, has_edits: bool) -> Iterator[set[s
     not that of its file gets no probes, and so counts as never called.
     """
     taken: set[str] = set()
-    with ExitStack() as undo:
-        for module in modules:
-            probed = _probed(module, has_edits=has_edits).probed
-            functions = filter(probed.is_source_of, functions_in(module))
-            undo.enter_context(running(probed.codes(functions, taken)))
+    patches: list[Patch] = []
+    for module in modules:
+        probed = _probed(module, has_edits=has_edits).probed
+        functions = filter(probed.is_source_of, functions_in(module))
+        patches += code_patches(probed.codes(functions, taken))
+    with patched(patches):
         yield taken
 
 

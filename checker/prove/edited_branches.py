@@ -8,12 +8,13 @@ proof is undecided. For the roles of the target, `branches` asks for more.
 
 import ast
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import cache, partial
 from importlib import import_module
 
 from malachi_model.checker.support.rule_loader import functions_in
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running, unexercised
+from malachi_model.checker.versions.patching import Patch, code_patches, patched
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, unexercised
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
 from malachi_model.checker.versions.rule_copies import module_of
 from malachi_model.checker.versions.rule_edits import rule_edit
@@ -44,11 +45,12 @@ def edited_probes() -> list[Probe]:
 def probing_edits() -> Iterator[set[str]]:
     """Within the block, edited code adds the probes that it passes to the yielded set."""
     taken: set[str] = set()
-    with ExitStack() as undo:
-        for path in {probe.path for probe in edited_probes()}:
-            module = import_module(module_of(path.removeprefix("reference/")))
-            probed = ProbedFile(str(module.__file__), partial(_labels, path))
-            undo.enter_context(running(probed.codes(functions_in(module), taken)))
+    patches: list[Patch] = []
+    for path in {probe.path for probe in edited_probes()}:
+        module = import_module(module_of(path.removeprefix("reference/")))
+        probed = ProbedFile(str(module.__file__), partial(_labels, path))
+        patches += code_patches(probed.codes(functions_in(module), taken))
+    with patched(patches):
         yield taken
 
 

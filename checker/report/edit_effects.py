@@ -6,12 +6,12 @@ from contextlib import contextmanager, suppress
 from types import CodeType, FrameType
 from typing import NamedTuple
 
-from malachi_model.checker.model.cluster.stepping import forget_steps
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
 from malachi_model.checker.versions.edits import Edit, old_functions
+from malachi_model.checker.versions.patching import clear_caches
 
 
 class Effect(NamedTuple):
@@ -36,7 +36,7 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
         model, before = scope.build(), trace.initial
         for number, move in enumerate(trace.moves, 1):
             is_last = number == len(trace.moves)
-            forget_steps()  # a memoised step calls no function
+            clear_caches()  # a memoised step calls no function
             with _record_calls(names) as called:
                 if not is_move_possible(model, before, move) or (
                     is_last and _keeps_invariant(model, trace, before)

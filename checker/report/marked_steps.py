@@ -18,7 +18,6 @@ from malachi_model.checker.model.calls.events import Event
 from malachi_model.checker.model.cluster.judging import JudgedRule
 from malachi_model.checker.model.cluster.model import tasks_in
 from malachi_model.checker.model.cluster.state import Task
-from malachi_model.checker.model.cluster.stepping import forget_steps
 from malachi_model.checker.model.mechanisms.stepping import events_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.messages import messages_of_task, replay_step
@@ -138,8 +137,6 @@ def _correct_results(actions: Sequence[Action], change: Change) -> list[Result]:
     with suppress(Exception), change.undone():
         model = change.build()
         results.extend(action.take(model) for action in actions)
-    if change.edits:
-        forget_steps()  # no result of the old code may stay memoised
     return results
 
 

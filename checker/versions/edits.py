@@ -10,7 +10,7 @@ no proof and no record depends on git.
 
 import ast
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from copy import copy
 from importlib import import_module
 from inspect import unwrap
@@ -26,6 +26,7 @@ from malachi_model.checker.versions.definitions import (
     form_of,
     stripped_definitions,
 )
+from malachi_model.checker.versions.patching import Patch, patched, register_cache
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
 UNRECORDED = ("spec/*.py", "checker/model/*.py")
@@ -174,7 +175,8 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
     Yields a map from each old code object to the name of its function.
     """
     names: dict[CodeType, str] = {}
-    with ExitStack() as undo:
+
+    def patches() -> Iterator[Patch]:
         base_of_path = {each.path: each.base for each in edits}
         for path, base in base_of_path.items():
             if not (source := base.text_of(path)):
@@ -185,15 +187,16 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
             for name, old in stripped_definitions(source).items():
                 # The edit has removed this name, but the old code may need it.
                 if name.isidentifier() and not hasattr(module, name):
-                    setattr(module, name, _run_definition(old.node, module)[name])
-                    undo.callback(delattr, module, name)
+                    yield Patch(module, name, _run_definition(old.node, module)[name])
                 elif name in edited and isinstance(old.node, ast.FunctionDef):
                     # Only the code is wanted: the current function keeps its own decorators.
                     bare = copy(old.node)
                     bare.decorator_list = []
                     function = _run_definition(bare, module)[bare.name]
-                    _exchange_code(attrgetter(name)(module), function, undo)
+                    yield from _patches_of_function(attrgetter(name)(module), function)
                     names[function.__code__] = name
+
+    with patched(patches()):
         yield names
 
 
@@ -205,13 +208,11 @@ def _run_definition(node: ast.stmt, module: ModuleType) -> dict[str, Any]:
     return bound
 
 
-def _exchange_code(current: Any, old: FunctionType, undo: ExitStack) -> None:  # noqa: ANN401 - a function, decorated or not
-    """Make a function run the code of `old`, with its cache cleared, until `undo` closes."""
+def _patches_of_function(current: Any, old: FunctionType) -> Iterator[Patch]:  # noqa: ANN401 - a function, decorated or not
+    """Yield the patches that give a function the code and the defaults of `old`."""
     if hasattr(current, "cache_clear"):
-        current.cache_clear()
-        undo.callback(current.cache_clear)
+        register_cache(current)  # it may be outside `reference`
     # Find the plain function behind a property (its `fget`) or a decorator.
     function = unwrap(getattr(current, "fget", current))
     for part in ("__code__", "__defaults__", "__kwdefaults__"):
-        undo.callback(setattr, function, part, getattr(function, part))
-        setattr(function, part, getattr(old, part))
+        yield Patch(function, part, getattr(old, part))

@@ -16,9 +16,7 @@ through an observer of its own: see `insert_observers`.
 
 import ast
 import tokenize
-import warnings
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple, TypeVar
 
@@ -288,23 +286,3 @@ def _functions_in(code: CodeType) -> dict[str, CodeType]:
         if isinstance(constant, CodeType):
             found |= {constant.co_qualname: constant, **_functions_in(constant)}
     return found
-
-
-@contextmanager
-def running(codes: Mapping[FunctionType, CodeType]) -> Iterator[None]:
-    """Within the block, let loaded functions run other code.
-
-    Each function stays the same object, so that the modules that have imported it see the change.
-    """
-    with ExitStack() as undo:
-        for function, code in codes.items():
-            undo.callback(setattr, function, "__code__", function.__code__)
-            function.__code__ = code
-        yield
-
-
-def give_code(function: FunctionType, code: CodeType) -> None:
-    """Let a function run other code, also if only one of the two is that of a generator."""
-    # Python warns of that from 3.13 on, because the function then returns another kind of value.
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        function.__code__ = code

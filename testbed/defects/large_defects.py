@@ -7,6 +7,7 @@ from inspect import getsource
 from types import CodeType
 
 from malachi_model.checker.prove.durability.proof import functions_of_reference
+from malachi_model.checker.versions.patching import Patch, patched
 from testbed.checkouts import ROOT
 
 DEFECTS = tomllib.loads((ROOT / "tests/data/large_defects.toml").read_text("utf-8"))["defect"]
@@ -35,8 +36,5 @@ def edited_code(defect: Mapping[str, str], large: int = 10**9) -> CodeType:
 def seeded(defect: Mapping[str, str], large: int = 10**9) -> Iterator[None]:
     """Let the reference have a defect, until the block ends."""
     function = functions_of_reference()[defect["function"]]
-    code, function.__code__ = function.__code__, edited_code(defect, large)
-    try:
+    with patched([Patch(function, "__code__", edited_code(defect, large))]):
         yield
-    finally:
-        function.__code__ = code

@@ -12,6 +12,8 @@ from types import FunctionType
 from typing import NamedTuple
 from unittest.mock import patch
 
+from malachi_model.checker.versions.patching import code_patches, patched
+
 LARGE = 1 << 40
 
 
@@ -223,17 +225,11 @@ def edited(module_name: str, old: str, new: str) -> Iterator[None]:
     text = source.replace(old, new)
     exec(compile(text, module.__file__, "exec"), namespace)  # noqa: S102 - the reference's source
     functions = _functions(vars(module))
-    codes = {name: each.__code__ for name, each in functions.items()}
-    try:
-        for name, each in _functions(namespace).items():
-            functions[name].__code__ = each.__code__
-        # `inspect` reads this cache, and does not compare an entry without a time with its file.
-        entry = len(text), None, text.splitlines(keepends=True), module.__file__
-        with patch.dict(linecache.cache, {module.__file__: entry}):
-            yield
-    finally:
-        for name, code in codes.items():
-            functions[name].__code__ = code
+    codes = {functions[name]: each.__code__ for name, each in _functions(namespace).items()}
+    # `inspect` reads this cache, and does not compare an entry without a time with its file.
+    entry = len(text), None, text.splitlines(keepends=True), module.__file__
+    with patched(code_patches(codes)), patch.dict(linecache.cache, {module.__file__: entry}):
+        yield
 
 
 def seeded(name: str, *, is_large: bool) -> AbstractContextManager[None]:

@@ -7,14 +7,14 @@ more items. With each call of a function go its circumstances, such as an owed r
 
 import ast
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from malachi_model import reference
 from malachi_model.checker.tools.mutants.operators import Module
-from malachi_model.checker.tools.mutants.patches import install_mutant
+from malachi_model.checker.tools.mutants.patches import mutated
 from malachi_model.checker.versions.probes import insert_observers, observed_by
 from testbed.walks.circumstances import circumstances, distance, size_class
 
@@ -225,12 +225,8 @@ def watching(names: Iterable[str], *, has_circumstances: bool = True) -> Iterato
         visits.append(Visit(function, circumstances(arguments) if has_circumstances else ()))
         return visits[-1]
 
-    modules = [module_named(name) for name in names]
-    try:
-        for module in modules:
+    with ExitStack() as undo:
+        for module in map(module_named, names):
             code = compile(instrumented(module.name), module.path, "exec")
-            install_mutant(module.name, observed_by(begin_visit, code))
+            undo.enter_context(mutated(module.name, observed_by(begin_visit, code)))
         yield visits
-    finally:
-        for module in modules:
-            install_mutant(module.name, compile(module.source, module.path, "exec"))

@@ -26,6 +26,7 @@ from malachi_model.checker.model.calls.terms import (
     text,
     wrong_value,
 )
+from malachi_model.checker.versions.patching import register_cache
 from malachi_model.spec.maps import Map
 
 
@@ -518,14 +519,15 @@ class Memoized(Generic[Result]):
     Hashing the values would take longer than most of these functions do. The cache keeps the
     arguments alive, so that their ids cannot be reused.
 
-    `cache_clear` and `__wrapped__` are named as in `functools.cache`. Code that patches the rules
-    finds caches by these names, and clears them so that the patched rules really run.
+    `cache_clear` and `__wrapped__` are named as in `functools.cache`. The cache is cleared
+    whenever the rules are patched, so that the patched rules really run.
     """
 
     def __init__(self, function: Callable[..., Result], most: int = RECALLED) -> None:
         self.__wrapped__ = function
         self._most = most
         self._found: dict[tuple[int, ...], tuple[tuple[Any, ...], Result]] = {}
+        register_cache(self)
 
     def __call__(self, *args: Any) -> Result:  # noqa: ANN401 # those of the function
         """Return the cached result for these arguments, computing it if needed."""

@@ -10,7 +10,6 @@ Instances of the classes here are interned, and are compared by identity.
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, NamedTuple
-from weakref import WeakSet
 
 from malachi_model.checker.model.calls.rules import NOW, Rules
 from malachi_model.checker.model.cluster.cluster import CALLERS, SURROUNDINGS, Cluster
@@ -44,6 +43,7 @@ from malachi_model.checker.model.promises.notes import (
     unflatten_history,
 )
 from malachi_model.checker.model.promises.observer import Observer, observe
+from malachi_model.checker.versions.patching import clear_caches, register_cache
 from malachi_model.reference import refreshing, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import CreateTopic
@@ -52,7 +52,7 @@ from malachi_model.spec.maps import Map
 Parts = tuple[Any, ...]
 """The values of a state's components, in the order of `Setup.names`."""
 
-_CACHE_IGNORES = ("STEPPERS",)  # the list of memos
+_CACHE_IGNORES = ("register_cache",)  # clearing a memo changes no result
 
 UNMET = "that fault does not come about"
 
@@ -270,7 +270,7 @@ class Stepper:
         """A cache of the plain values that each interned `Node` or `Notes` encodes."""
         self._wholes: dict[tuple[Done, ...], Done] = {}
         self._phrases: dict[tuple[Notes, Done], str] = {}
-        STEPPERS.add(self)
+        register_cache(self, Stepper.clear_memos)
 
     def clear_memos(self) -> None:
         """Clear the memoised results of all tasks, so that the rules are run again."""
@@ -508,10 +508,4 @@ class Stepper:
         return f"{task.words}: {said}" if task.words and said else task.words or said
 
 
-STEPPERS: WeakSet[Stepper] = WeakSet()
-
-
-def forget_steps() -> None:
-    """Clear the memoised steps of every stepper, so that the rules are run again."""
-    for stepper in STEPPERS:
-        stepper.clear_memos()
+forget_steps = clear_caches  # `compare` asks every checkout, old or new, for this name

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Hashable, Mapping
 from typing import TYPE_CHECKING, Generic, ParamSpec, TypeVar
 
+from malachi_model.checker.versions.patching import register_cache
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import ranges_of, segments_of
 from malachi_model.reference.frontend import Frontend
@@ -34,6 +35,7 @@ class IdentityCached(Generic[Given, Answer]):
 
         Each keeps its first argument alive, so that its `id` is not reused.
         """
+        register_cache(self)
 
     def _call_cached(self, first: object, *rest: Hashable) -> Answer:
         key = (id(first), rest) if rest else id(first)

@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.branches import Branch, Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, ProbedFile, running
+from malachi_model.checker.versions.patching import code_patches, patched
+from malachi_model.checker.versions.probes import Labels, ProbedFile
 
 CHAPTERS = (
     *("frontend", "ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
@@ -154,7 +155,7 @@ class ReferenceCoverage:
         self._hit, codes = _measured_code()
         self._last.clear()
         try:
-            with running(codes):
+            with patched(code_patches(codes)):
                 yield
         finally:
             self.begin_call()

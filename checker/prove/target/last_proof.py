@@ -67,7 +67,7 @@ _FILES = {
         *(f"checker/model/network/invariants/{name}.py" for name in ("guarantees", "history")),
         "checker/model/network/invariants/terms.py",
         "checker/model/network/simulator/nodes.py",
-        *(f"checker/versions/{name}.py" for name in ("branches", "probes")),
+        *(f"checker/versions/{name}.py" for name in ("branches", "patching", "probes")),
         "checker/support/formulas.py",
     ),
 }

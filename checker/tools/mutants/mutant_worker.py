@@ -10,7 +10,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
@@ -26,7 +26,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.processes import fork
 from malachi_model.checker.tools.mutants.operators import modules_in
-from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant
+from malachi_model.checker.tools.mutants.patches import CoverageProbes, mutated
 
 How = Literal["assertion", "law", "size", "goal", "exception", "time"]
 """How a mutant was caught: by a wrong result, or only by an exception or a timeout."""
@@ -255,11 +255,11 @@ class MutantServer:
         probing = CoverageProbes(modules_in(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
-            probing.reset()
             self.failures.raised.clear()
-            begun = time.process_time()
-            runtestprotocol(self.items[name], log=False, nextitem=None)
-            seconds = time.process_time() - begun
+            with probing.measuring():
+                begun = time.process_time()
+                runtestprotocol(self.items[name], log=False, nextitem=None)
+                seconds = time.process_time() - begun
             failed = bool(self.failures.raised)
             reached = probing.executed_statements()
             found.append({"name": name, "seconds": seconds, "failed": failed, "reached": reached})
@@ -268,25 +268,33 @@ class MutantServer:
     def measure_scope(self, name: str) -> Answer:
         """Search a scope; return the time, whether the search failed, and the statements it ran."""
         probing = CoverageProbes(modules_in(self.root / "reference"))
-        probing.reset()
-        begun = time.process_time()
-        notice = scope_failure(_scope_named(name), 3600.0)
-        seconds = time.process_time() - begun
+        with probing.measuring():
+            begun = time.process_time()
+            notice = scope_failure(_scope_named(name), 3600.0)
+            seconds = time.process_time() - begun
         entry = {"name": name, "seconds": seconds, "failed": notice is not None}
         return {"probed": [entry | {"reached": probing.executed_statements()}]}
 
     def try_mutant(self, request: Request) -> Answer:
         """Install a mutant, run the requested tests and scopes, and return its verdict."""
         page = next(p for p in modules_in(self.root / "reference") if p.name == request["module"])
-        try:
-            install_mutant(page.name, compile(request["source"], str(page.path), "exec"))
-        except Exception as error:  # noqa: BLE001 - whatever the changed module raises
-            why = f"{type(error).__name__}: {error}"
-            return {"verdict": "unimportable", "by": why, "how": None}
-        tests = [(self.items[name], limit) for name, limit in request["tests"]]
-        told = run_tests([item for item, _ in tests], [limit for _, limit in tests], self.failures)
-        searched = (scope_failure(_scope_named(name), limit) for name, limit in request["scopes"])
-        notice = first_wrong_result(chain(told, (each for each in searched if each is not None)))
+        with ExitStack() as undo:
+            try:
+                code = compile(request["source"], str(page.path), "exec")
+                undo.enter_context(mutated(page.name, code))
+            except Exception as error:  # noqa: BLE001 - whatever the changed module raises
+                why = f"{type(error).__name__}: {error}"
+                return {"verdict": "unimportable", "by": why, "how": None}
+            tests = [(self.items[name], limit) for name, limit in request["tests"]]
+            told = run_tests(
+                [item for item, _ in tests], [limit for _, limit in tests], self.failures
+            )
+            searched = (
+                scope_failure(_scope_named(name), limit) for name, limit in request["scopes"]
+            )
+            notice = first_wrong_result(
+                chain(told, (each for each in searched if each is not None))
+            )
         return verdict_of(notice)
 
 

@@ -8,7 +8,8 @@ are replaced in every module that imported them by name.
 import ast
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager
 from importlib import import_module
 from operator import itemgetter
 from types import CodeType, FunctionType, ModuleType
@@ -17,17 +18,24 @@ from typing import Any
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
 from malachi_model.checker.tools.mutants.operators import Module, named_functions
 from malachi_model.checker.versions.branches import Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, give_code, insert_probes, reporting_to
+from malachi_model.checker.versions.patching import Patch, patched
+from malachi_model.checker.versions.probes import Labels, insert_probes, reporting_to
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
 """The types of the constants that a mutant can replace."""
 REFERENCE = "malachi_model.reference"
-PACKAGES = {"malachi_model", "testbed", "tests"}
+PACKAGES = ("malachi_model", "testbed", "tests")
+"""A mutant may change a constant, from which any cached table of these may have been derived."""
 
 
-def install_mutant(name: str, code: CodeType) -> None:
-    """Patch a loaded module of the reference with a mutant's `code`, and clear the caches."""
+def mutated(name: str, code: CodeType) -> AbstractContextManager[None]:
+    """Within the block, let a loaded module of the reference have a mutant's `code`."""
+    return patched(_module_patches(name, code), PACKAGES)
+
+
+def _module_patches(name: str, code: CodeType) -> Iterator[Patch]:
+    """Run a mutant's `code` as a module of its own, and yield the patches for the loaded one."""
     real = import_module(f"{REFERENCE}.{name}")
     other = ModuleType(real.__name__)
     other.__file__ = real.__file__
@@ -35,13 +43,12 @@ def install_mutant(name: str, code: CodeType) -> None:
     for key, new in list(vars(other).items()):
         old = vars(real).get(key)
         if isinstance(old, type) and old.__module__ == real.__name__:
-            _patch_methods(old, new)
+            yield from _patch_methods(old, new)
         elif (function := unwrap_function(old)) is not None:
             if function.__module__ == real.__name__:
-                _patch_function(function, unwrap_function(new))
+                yield from _patch_function(function, unwrap_function(new))
         elif isinstance(new, PLAIN) and old != new:
-            _replace_constant(key, old, new)
-    clear_caches()
+            yield from _replace_constant(key, old, new)
 
 
 def unwrap_function(value: object) -> FunctionType | None:
@@ -52,35 +59,28 @@ def unwrap_function(value: object) -> FunctionType | None:
     return inner if isinstance(inner, FunctionType) else None
 
 
-def clear_caches() -> None:
-    """Clear the caches of module-level functions in the project's and tests' loaded modules."""
-    for name, module in sorted(sys.modules.items()):
-        if name.split(".")[0] in PACKAGES:
-            for value in list(vars(module).values()):
-                if hasattr(value, "cache_clear") and not isinstance(value, type):
-                    value.cache_clear()
-
-
-def _patch_methods(old: type, new: Any) -> None:  # noqa: ANN401 - whatever the changed module has
+def _patch_methods(old: type, new: Any) -> Iterator[Patch]:  # noqa: ANN401 - whatever the changed module has
     """Give each method of the class `old` the code and defaults of its namesake in `new`."""
     for key, value in vars(new).items():
         function = unwrap_function(vars(old).get(key))
         if function is not None:
-            _patch_function(function, unwrap_function(value))
+            yield from _patch_function(function, unwrap_function(value))
 
 
-def _patch_function(old: FunctionType, new: FunctionType | None) -> None:
+def _patch_function(old: FunctionType, new: FunctionType | None) -> Iterator[Patch]:
     """Give `old` the defaults of `new`, and also its code unless `old` is a closure."""
     if new is None:
         return
     if not old.__code__.co_freevars:
-        give_code(old, new.__code__)
+        yield Patch(old, "__code__", new.__code__)
     if old.__defaults__ and new.__defaults__:
-        old.__defaults__ = tuple(map(_default_of, old.__defaults__, new.__defaults__))
+        defaults = tuple(map(_default_of, old.__defaults__, new.__defaults__))
+        yield Patch(old, "__defaults__", defaults)
     if (named := old.__kwdefaults__) and new.__kwdefaults__:
-        old.__kwdefaults__ = {
+        by_name = {
             name: _default_of(named[name], value) for name, value in new.__kwdefaults__.items()
         }
+        yield Patch(old, "__kwdefaults__", by_name)
 
 
 def _default_of(old: object, new: object) -> object:
@@ -91,11 +91,11 @@ def _default_of(old: object, new: object) -> object:
     return old if repr(old) == repr(new) else new
 
 
-def _replace_constant(key: str, old: object, new: object) -> None:
+def _replace_constant(key: str, old: object, new: object) -> Iterator[Patch]:
     """Replace a constant in every module that holds its old value under the name `key`."""
     for module in list(sys.modules.values()):
         if type(vars(module).get(key)) is type(old) and vars(module)[key] == old:
-            setattr(module, key, new)
+            yield Patch(module, key, new)
 
 
 def loads_cleanly(name: str, code: CodeType) -> bool:
@@ -134,21 +134,19 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
 
 class CoverageProbes:
-    """Instruments each statement of the reference to record whether it runs.
-
-    That cannot be undone, so use it in a forked process.
-    """
+    """Instruments each statement of the reference to record whether it runs."""
 
     def __init__(self, pages: Sequence[Module]) -> None:
         self.known: list[Probe] = []
         self._taken: set[int] = set()
         """The indexes in `known` of the statements that have run."""
+        self._patches: list[Patch] = []
         for page in pages:
             tree = ast.parse(page.source)
             for _, function in named_functions(tree):
                 insert_probes(function, self._label_statements(page, function))
             code = compile(tree, str(page.path), "exec")
-            install_mutant(page.name, reporting_to(self._taken, code))
+            self._patches += _module_patches(page.name, reporting_to(self._taken, code))
 
     def _label_statements(self, page: Module, function: ast.FunctionDef) -> Labels:
         labels = {}
@@ -158,11 +156,11 @@ class CoverageProbes:
                 self.known.append((page.name, branch.line))
         return labels
 
-    def reset(self) -> None:
-        """Reset the record of which statements ran, and clear all function caches."""
+    def measuring(self) -> AbstractContextManager[None]:
+        """Forget which statements have run, and record those that run within the block."""
         self._taken.clear()
-        clear_caches()
+        return patched(self._patches, PACKAGES)
 
     def executed_statements(self) -> list[Probe]:
-        """Return (module name, line) of each statement that has run since the last `reset`."""
+        """Return (module name, line) of each statement that ran in the last measurement."""
         return [self.known[index] for index in sorted(self._taken)]

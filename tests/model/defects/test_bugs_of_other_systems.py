@@ -12,30 +12,31 @@ from malachi_model.checker.model.defects.seeding import judged_by
 from malachi_model.checker.model.scopes.scope_types import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.versions.patching import code_patches, patched
 
 LIST = Path(__file__).parents[2] / "data" / "reported_faults.toml"
 FAULTS = tomllib.loads(LIST.read_text("utf-8"))["fault"]
 NOTICED = [each for each in FAULTS if "law" in each]
 
 
-def put_in(fault, monkeypatch):
+def put_in(fault):
     """Exchange the code of the function, so that all who have imported it run the fault."""
     page, name = fault["function"].split(":")
     module, made = import_module(f"malachi_model.reference.{page}"), {}
     source = inspect.getsource(getattr(module, name))
     assert source.count(fault["old"]) == 1, f"{name} has changed: write the fault anew in {LIST}"
     exec(source.replace(fault["old"], fault["new"]), vars(module), made)  # noqa: S102 - our data
-    monkeypatch.setattr(getattr(module, name), "__code__", made[name].__code__)
+    return patched(code_patches({getattr(module, name): made[name].__code__}))
 
 
 @pytest.mark.slow_except(every=17)
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("fault", NOTICED, ids=lambda fault: fault["name"])
-def test_a_default_scope_notices_a_reported_fault(fault, monkeypatch):
+def test_a_default_scope_notices_a_reported_fault(fault):
     scope = scope_named(fault["scope"])
-    put_in(fault, monkeypatch)
 
-    trace = search(judged_by(scope.build(), {fault["law"]})).trace
+    with put_in(fault):
+        trace = search(judged_by(scope.build(), {fault["law"]})).trace
 
     assert scope.level is Level.QUICK
     assert trace is not None

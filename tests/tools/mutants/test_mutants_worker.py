@@ -34,7 +34,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     scopes_for_mutants,
 )
 from malachi_model.checker.tools.mutants.operators import modules_in
-from malachi_model.checker.tools.mutants.patches import CoverageProbes, install_mutant, probe_of
+from malachi_model.checker.tools.mutants.patches import CoverageProbes, mutated, probe_of
 from malachi_model.reference import hashing, rolling, store, vnodes
 from malachi_model.reference.target import values
 from malachi_model.spec.vocabulary import Offset
@@ -56,13 +56,13 @@ def changed(name: str, old: str, new: str) -> Callable[[object], Answer]:
     def answer(_: object) -> Answer:
         page = next(page for page in modules_in(ROOT / "reference") if page.name == name)
         assert old in page.source
-        install_mutant(name, compile(page.source.replace(old, new), str(page.path), "exec"))
-        return {
-            "end": store.Log(Offset(3)).end,
-            "hash": hashing.phash2("a"),
-            "bits": vnodes.single().ring_bits,
-            "outside": rolling.raise_sequence.__module__,
-        }
+        with mutated(name, compile(page.source.replace(old, new), str(page.path), "exec")):
+            return {
+                "end": store.Log(Offset(3)).end,
+                "hash": hashing.phash2("a"),
+                "bits": vnodes.single().ring_bits,
+                "outside": rolling.raise_sequence.__module__,
+            }
 
     return answer
 
@@ -100,9 +100,12 @@ def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> No
     source = page.source.replace("patience: int = 2", f"patience: int = {patience}")
 
     def defaults(_: object) -> Answer:
-        install_mutant(page.name, compile(source, str(page.path), "exec"))
-        settings = values.Settings((values.Disk("b1", 0),), replicas=1)
-        return {"patience": settings.patience, "same": settings.default_policy == values.Policy()}
+        with mutated(page.name, compile(source, str(page.path), "exec")):
+            settings = values.Settings((values.Disk("b1", 0),), replicas=1)
+            return {
+                "patience": settings.patience,
+                "same": settings.default_policy == values.Policy(),
+            }
 
     assert run_in_fork(defaults, {}) == {"patience": patience, "same": True}
 
@@ -113,8 +116,8 @@ def test_probes_say_which_statements_ran() -> None:
 
     def reached(_: object) -> Answer:
         probing = CoverageProbes(modules_in(ROOT / "reference"))
-        probing.reset()
-        store.fence(store.Log(Offset(0)))
+        with probing.measuring():
+            store.fence(store.Log(Offset(0)))
         return {"reached": [list(probe) for probe in probing.executed_statements()]}
 
     lines = run_in_fork(reached, {})["reached"]

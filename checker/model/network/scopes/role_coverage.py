@@ -9,7 +9,7 @@ invariants run the same functions, but they try one order of events and not all 
 
 To measure this, each module of the roles is compiled again with a *probe* at each outcome. A probe
 is an added call that puts the outcome's *label*, a unique name, into a set when the outcome
-happens. A `ProbedFile` holds the code with probes, and `running` lets the loaded functions run that
+happens. A `ProbedFile` holds the code with probes, and `patched` lets the loaded functions run that
 code for a while.
 """
 
@@ -27,7 +27,8 @@ from malachi_model.checker.model.network.simulator.nodes import Event, Node, Rol
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.branches import OUTCOMES, Kind, branches_in
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, running
+from malachi_model.checker.versions.patching import code_patches, patched
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile
 from malachi_model.reference import target
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
@@ -77,7 +78,7 @@ def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
         # A function that was replaced at run time no longer matches its file, and is left alone.
         unpatched = filter(file.is_source_of, functions_in(module))
         codes |= file.codes(unpatched, roles.reported)
-    with running(codes):
+    with patched(code_patches(codes)):
         model = build_model(name, replace(bounds, service_samples=0), roles)
         search(model, max_states=bounds.most_states, options=Options(workers=1))
     return frozenset(roles.reached)
