@@ -1,4 +1,9 @@
-"""Random tests that are the same tomorrow: no seed, no stored examples, no clock."""
+"""Settings that make every test give the same result on every machine and in every run.
+
+Hypothesis draws the same examples each time, no verdict comes from the cache, and a developer's
+environment variables and uncommitted edits do not reach the output. The hooks at the end sort the
+tests by speed and choose their order.
+"""
 
 import gc
 import os
@@ -36,7 +41,10 @@ gc.set_threshold(200_000, 20)  # imports and searches make many objects, and few
 
 @pytest.fixture(scope="session", autouse=True)
 def as_in_the_foreground() -> Iterator[None]:
-    """A shell lets what it runs in the background ignore SIGINT, and so would our children."""
+    """Handle SIGINT, so that tests can interrupt the programs that they start.
+
+    A shell makes a background job ignore that signal, and our child processes would inherit that.
+    """
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
@@ -61,18 +69,21 @@ def without_uncommitted_edits() -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem():
-    made = yield
-    if isinstance(made, list):
-        mark_cases([each for each in made if isinstance(each, pytest.Item)])
-    return made
+    """Mark each case of a test as quick, slow or long, while all its cases are still together."""
+    collected = yield
+    if isinstance(collected, list):
+        mark_cases([each for each in collected if isinstance(each, pytest.Item)])
+    return collected
 
 
 def pytest_collection_modifyitems(config, items):
+    """Run the tests marked `early` first, and then those nearest to an uncommitted change."""
     rank = rank_by_changes(config.rootpath)
     items.sort(key=lambda item: (not item.get_closest_marker("early"), rank(item.path)))
 
 
 def pytest_runtest_setup(item):
+    """Skip a test that is marked `linux` on any other system."""
     marker = item.get_closest_marker("linux")
     if marker is not None and sys.platform != "linux":
         pytest.skip(f"needs Linux, for {marker.args[0]}")

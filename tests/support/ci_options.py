@@ -26,13 +26,15 @@ def pytest_addoption(parser):
 
 
 def pytest_itemcollected(item):
-    """`.ci/run` looks for the mark `after_check` in one folder, and would miss it elsewhere."""
+    """Refuse the mark `after_check` outside the one folder in which `.ci/run` looks for it."""
     if item.get_closest_marker("after_check") and item.path.parent.name != "project":
         pytest.fail(f"{item.nodeid}: only tests in tests/project can be marked after_check")
 
 
 def pytest_terminal_summary(terminalreporter, config):
+    """Write the file of `--list-failures`."""
     file = config.getoption("list_failures")
+    # Only an xdist worker has `workerinput`, and it has seen only some of the tests.
     if file is not None and not hasattr(config, "workerinput"):
         stats = terminalreporter.stats
         failed = {each.nodeid for kind in ("failed", "error") for each in stats.get(kind, ())}
@@ -56,7 +58,10 @@ def shared_folder(request, tmp_path_factory):
 
 @pytest.fixture
 def with_cache_of_check(shared_folder):
-    """The variables of a command that uses the cache of CI's cold `check`, or else an empty one."""
+    """The environment for a command that reuses the verdicts which `check` has cached in CI.
+
+    Outside CI, that cache begins empty.
+    """
     return os.environ | {
         "MALACHI_MODEL_CACHE": str(shared_folder / "cache"),
         "MALACHI_MODEL_NO_CACHE": "0",

@@ -1,4 +1,8 @@
-"""Client histories for tests, written by hand."""
+"""Builds the JSON lines of a client history, the input of `conform history`.
+
+Each request has a number, which its reply repeats. For example, `produce(0, "a")` is acknowledged
+by `{"ok": 0}`, and `page(1, 1, "a")` is a reply to `consume(1)`. The topic is always t.
+"""
 
 from typing import Any
 
@@ -14,19 +18,19 @@ def rec(value: str, key: str | None = "k") -> Record:
 
 
 def produce(number: int, *values: str, key: str = "k", client: str = "p") -> Line:
-    """A produce of values with one key."""
+    """Return the line on which a client begins to produce some values, all with one key."""
     records = [rec(value, key) for value in values]
     return {"invoke": number, "client": client, "op": "produce", "topic": "t", "records": records}
 
 
 def consume(number: int, origin: Any = "start", stream: str = "0", **more: Any) -> Line:
-    """A request for a page."""
+    """Return the line on which a client asks for a page of records, from the cursor `origin`."""
     call = {"invoke": number, "client": "c", "op": "consume", "topic": "t"}
     return {**call, "stream": stream, "from": origin, **more}
 
 
 def page(number: int, cursor: Any, *values: str, key: str = "k", **more: Any) -> Line:
-    """A page of values with one key."""
+    """Return the reply to a consume: some values with one key, and the next cursor."""
     return {
         "ok": number,
         "records": [rec(value, key) for value in values],
@@ -36,5 +40,5 @@ def page(number: int, cursor: Any, *values: str, key: str = "k", **more: Any) ->
 
 
 def whole(*lines: Line) -> list[Line]:
-    """A history with header and footer."""
+    """Return a complete history: these lines between a header and a footer."""
     return [{"format": FORMAT}, *lines, {"footer": {"events": len(lines)}}]

@@ -1,4 +1,9 @@
-"""What the tests of conformance share: worlds, steps, and runs of them."""
+"""Builds and runs small scenarios for the tests of `conform run`.
+
+That command sends calls to a user's frontend through an *adapter*, and compares the results with
+the reference. For example, `judged(opened(), created(), produced(b"k"))` makes three calls, and
+returns the first mismatch. The adapter protocol calls a frontend a `broker`.
+"""
 
 import os
 import sys
@@ -25,43 +30,43 @@ SERVE = [sys.executable, "-m", "malachi_model.checker.conform"]
 
 
 class Wired:
-    """An adapter of this process behind pipes, with a thread of its own: the lines are real."""
+    """A channel to an adapter in another thread, over real pipes, so that messages are encoded."""
 
     def __init__(self, adapter: ReferenceAdapter, limits: Limits = PATIENT) -> None:
-        theirs, to_them = os.pipe()
-        ours, to_us = os.pipe()
-        self._files = [os.fdopen(to_them, "wb", 0), os.fdopen(ours, "rb", 0)]
-        heard, said = os.fdopen(theirs, "rb"), os.fdopen(to_us, "wb")
-        self._thread = Thread(target=self._serve, args=(adapter, heard, said), daemon=True)
+        adapter_reads, test_writes = os.pipe()
+        test_reads, adapter_writes = os.pipe()
+        self._files = [os.fdopen(test_writes, "wb", 0), os.fdopen(test_reads, "rb", 0)]
+        requests, replies = os.fdopen(adapter_reads, "rb"), os.fdopen(adapter_writes, "wb")
+        self._thread = Thread(target=self._serve, args=(adapter, requests, replies), daemon=True)
         self._thread.start()
-        self._streams = Streams(ours, to_them, limits)
+        self._streams = Streams(test_reads, test_writes, limits)
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """One turn."""
+        """Send a message, answer the adapter's own requests, and return its reply."""
         return self._streams.exchange(message, answer, due)
 
     def close(self) -> None:
-        """Say goodbye."""
+        """Tell the adapter to stop, wait for its thread, and close the pipes."""
         self._streams.send_without_reply(BYE)
         self._thread.join()
         for file in self._files:
             file.close()
 
     def stderr_tail(self) -> bytes:
-        """It has no standard error of its own."""
+        """Return nothing, because a thread has no standard error of its own."""
         return b""
 
     @staticmethod
-    def _serve(adapter: ReferenceAdapter, heard: BinaryIO, said: BinaryIO) -> None:
-        with heard, said:
-            serve(adapter, heard, said)
+    def _serve(adapter: ReferenceAdapter, requests: BinaryIO, replies: BinaryIO) -> None:
+        with requests, replies:
+            serve(adapter, requests, replies)
 
 
 def opened(broker: str = "f1", **options: object) -> BrokerCall:
-    """A broker is opened on the control plane."""
-    given: dict[str, object] = {
+    """Return the call that starts a frontend, by default with three brokers and two replicas."""
+    defaults: dict[str, object] = {
         "brokers": ("b1", "b2", "b3"),
         "replication_factor": 2,
         "segment_max_bytes": 200,
@@ -71,16 +76,16 @@ def opened(broker: str = "f1", **options: object) -> BrokerCall:
         "placement_policy": "hard",
         "view": ViewOf(),
     }
-    return BrokerCall(broker, "open", {**given, **options})
+    return BrokerCall(broker, "open", {**defaults, **options})
 
 
 def created(topic: str = "t", bits: int = 4) -> BrokerCall:
-    """A topic is created."""
+    """Return the call that creates a topic with `2 ** bits` key positions."""
     return BrokerCall("f1", "create_topic", {"topic": topic, "bits": bits})
 
 
 def produced(*keys: bytes, op: str = "produce", broker: str = "f1") -> BrokerCall:
-    """Records with these keys are produced."""
+    """Return the call that produces one record for each key."""
     records = tuple(Record(key, b"value") for key in keys)
     return BrokerCall(broker, op, {"topic": "t", "records": records})
 
@@ -91,19 +96,19 @@ def judged(
     mode: Mode = "authoritative",
     level: Level = "L3",
 ) -> CallMismatch | None:
-    """What comes of steps against an adapter in this process."""
+    """Run steps against an adapter in this process; return the first mismatch, or None."""
     channel = InProcess(adapter or reference_adapter())
     return AdapterSession(channel, greet(channel, QUICK), new_backend(mode), level).run(steps)
 
 
 def claim(results):
-    """What results show, by profile."""
+    """Return the summary of which profiles (groups of calls) have passed, and at which level."""
     return format_claim(
-        (each.level, each.lacks or each.scenario.reported_profiles) for each in results
+        (result.level, result.lacks or result.scenario.reported_profiles) for result in results
     )
 
 
 def run_all(bench, scenarios, level, *, shrink=True):
-    """The result of each scenario in turn."""
+    """Run some scenarios one after the other, and yield the result of each."""
     for scenario in scenarios:
         yield run_scenario(bench, scenario, level, shrink=shrink)

@@ -1,4 +1,4 @@
-"""The reference as an adapter that ends itself in one call, whichever process plays it."""
+"""An adapter program that is correct, but exits at the operation that its argument names."""
 
 import os
 import sys
@@ -12,10 +12,10 @@ FATAL = sys.argv[1]
 
 
 class Failing(ReferenceAdapter):
-    """Leaves in the middle of a call."""
+    """The reference's adapter, with a crash in each call of the operation `FATAL`."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
-        """Leave, or do as the reference does."""
+        """Exit without a reply if the call is fatal; otherwise answer as the reference does."""
         if message.get("op") == FATAL:
             os._exit(9)
         return super().handle(message, effect)

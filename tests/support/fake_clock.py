@@ -32,6 +32,6 @@ class FakeClock(io.StringIO):
 
     @contextmanager
     def listening(self):
-        """Lead both output streams here."""
+        """Capture standard output and standard error within the block."""
         with redirect_stdout(self), redirect_stderr(self):
             yield

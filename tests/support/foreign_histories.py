@@ -1,4 +1,12 @@
-"""One story of a partition, told as each tool that `conform history` reads would write it down."""
+"""Generates client histories in each format that `conform history` reads.
+
+A `Story` says what was sent to one partition and what two consumers read, perhaps with one fault
+such as a lost record. It can be written in our own format (`native`), as the logs of Kafka's
+verifiable clients (`producer_log`, `consumer_log`), or as a Jepsen history (`operations`). The
+verdict should not depend on the format.
+
+`Cluster` and `group_logs` generate harder histories, with concurrent clients and rebalances.
+"""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -17,7 +25,7 @@ FAULTS = ("lost", "all lost", "swapped", "doubled", "a stranger", "refused and s
 
 @dataclass
 class Story:
-    """Sends one after the other, perhaps a reading, perhaps a fault, and a reading to the end."""
+    """Sequential sends, perhaps a partial read, perhaps a fault, and a read of the whole log."""
 
     sent: list[tuple[str, str, int | None]] = field(default_factory=list)
     """Value, outcome and offset."""
@@ -30,27 +38,29 @@ class Story:
 
 
 def story(random: Random, fault: str | None, length: int = 8) -> Story:
-    """A random story with a fault, or without one."""
-    told = Story(pages=[random.choice([1, 2, 5]) for _ in range(3)])
+    """Draw a story of at most `length` sends, with one of `FAULTS` or with none."""
+    drawn = Story(pages=[random.choice([1, 2, 5]) for _ in range(3)])
     offset, log = 0, []
     for number in range(random.randint(2, length)):
+        # A swap needs two acknowledged records. "lost" means that the reply never came.
         outcome = "ok" if number < 2 else random.choice(["ok", "ok", "lost", "fail"])
         if fault == "refused and stored" and number == 1:
             outcome = "fail"
         is_stored = outcome == "ok" or (outcome == "lost" and random.random() < 0.5)
-        told.sent.append((f"v{number}", outcome, offset if outcome == "ok" else None))
+        drawn.sent.append((f"v{number}", outcome, offset if outcome == "ok" else None))
         if is_stored:
             log.append((offset, f"v{number}"))
+            # Kafka's offsets may have gaps, for example at transaction markers.
             offset += random.choice([1, 1, 1, 2])
     if random.random() < 0.5:
-        told.early = log[: random.randint(1, len(log))]
-    told.late = broken(random, log, told, fault)
-    return told
+        drawn.early = log[: random.randint(1, len(log))]
+    drawn.late = broken(random, log, drawn, fault)
+    return drawn
 
 
-def broken(random: Random, log: list[Cell], told: Story, fault: str | None) -> list[Cell]:
-    """What is left of a log after a fault."""
-    acknowledged = [(at, value) for value, outcome, at in told.sent if outcome == "ok"]
+def broken(random: Random, log: list[Cell], run: Story, fault: str | None) -> list[Cell]:
+    """Return a log as a fault leaves it. "A stranger" is a record that nobody has sent."""
+    acknowledged = [(offset, value) for value, outcome, offset in run.sent if outcome == "ok"]
     if fault == "lost":
         gone = random.choice(acknowledged)
         log = [cell for cell in log if cell != gone]
@@ -72,24 +82,25 @@ def broken(random: Random, log: list[Cell], told: Story, fault: str | None) -> l
 
 
 def paged(cells: Sequence[Cell], sizes: Sequence[int]) -> Iterator[list[Cell]]:
-    """A reading in pages."""
-    at, turns = 0, count()
-    while at < len(cells):
+    """Split some records into pages, whose sizes cycle through `sizes`."""
+    start, turns = 0, count()
+    while start < len(cells):
         size = sizes[next(turns) % len(sizes)]
-        yield list(cells[at : at + size])
-        at += size
+        yield list(cells[start : start + size])
+        start += size
 
 
-def native(told: Story) -> str:
-    """As a recorder of our own format writes it."""
+def native(run: Story) -> str:
+    """Return a story as a history in our own format."""
     calls = count()
     lines: list[Line] = []
-    for value, outcome, _ in told.sent:
+    for value, outcome, _ in run.sent:
         call = next(calls)
         lines += [produce(call, value), {outcome: call}]
-    for cells, is_final in ((told.early, False), (told.late, True)):
+    for cells, is_final in ((run.early, False), (run.late, True)):
         cursor: Any = "start"
-        pages = [*paged(cells, told.pages), *([[]] if is_final else [])]
+        # An empty page shows that the final read has reached the end of the log.
+        pages = [*paged(cells, run.pages), *([[]] if is_final else [])]
         for page in pages:
             call = next(calls)
             lines.append(consume(call, cursor, **({"final": True} if is_final else {})))
@@ -100,17 +111,17 @@ def native(told: Story) -> str:
 
 
 def written(lines: Sequence[object]) -> str:
-    """A JSON line for each."""
+    """Return some values as text, with one line of JSON for each."""
     return "".join(json.dumps(line) + "\n" for line in lines)
 
 
 PLACE = {"topic": "t", "partition": 0}
 
 
-def producer_log(told: Story) -> str:
-    """As Kafka's VerifiableProducer prints it. Its last send ends at the time 500."""
+def producer_log(run: Story) -> str:
+    """Return the sends as Kafka's VerifiableProducer logs them. All end at the time 500."""
     lines: list[Line] = [{"timestamp": 0, "name": "startup_complete"}]
-    for value, outcome, offset in told.sent:
+    for value, outcome, offset in run.sent:
         event = {"timestamp": 500, "key": None, "value": value, "topic": "t"}
         if outcome == "ok":
             event |= {"name": "producer_send_success", "partition": 0, "offset": offset}
@@ -119,12 +130,12 @@ def producer_log(told: Story) -> str:
             event |= {"name": "producer_send_error", "exception": error, "message": "Expiring"}
         lines.append(event)
     lines.append({"timestamp": 501, "name": "shutdown_complete"})
-    lines.append({"timestamp": 501, "name": "tool_data", "sent": len(told.sent), "acked": 1})
+    lines.append({"timestamp": 501, "name": "tool_data", "sent": len(run.sent), "acked": 1})
     return written(lines)
 
 
 def consumer_log(cells: Sequence[Cell], sizes: Sequence[int], began: int) -> str:
-    """As Kafka's VerifiableConsumer prints it with --verbose."""
+    """Return a read as Kafka's VerifiableConsumer logs it with --verbose, from the time `began`."""
     time = count(began)
     lines: list[Line] = [
         {"timestamp": next(time), "name": "startup_complete"},
@@ -147,36 +158,47 @@ def consumer_log(cells: Sequence[Cell], sizes: Sequence[int], began: int) -> str
     return written(lines)
 
 
-def operations(told: Story) -> list[Line]:
-    """As the kafka workload of Jepsen records it."""
+def operations(run: Story) -> list[Line]:
+    """Return a story as the history of Jepsen's kafka workload, with 5 as the partition's key.
+
+    Process 0 sends, process 1 is the early consumer, and process 2 is the final one.
+    """
     lines: list[Line] = []
 
-    def both(process: int, name: str, asked: Any, kind: str, got: Any, **more: Any) -> None:
+    def add_call(process: int, name: str, asked: Any, kind: str, got: Any, **more: Any) -> None:
+        """Append an invocation with the value `asked`, and its completion with `got`."""
         for type_, value in (("invoke", asked), (kind, got)):
             entry = {"process": process, "type": type_, "f": name, "value": value, **more}
             lines.append({**entry, "time": len(lines) * 1000, "index": len(lines)})
 
-    for value, outcome, offset in told.sent:
+    for value, outcome, offset in run.sent:
         number = int(value[1:])
         kind = {"lost": "info"}.get(outcome, outcome)
         got = ["send", 5, [offset, number]] if outcome == "ok" else ["send", 5, number]
-        both(0, "send", [["send", 5, number]], kind, [got])
-    for process, cells in ((1, told.early), (2, told.late)):
+        add_call(0, "send", [["send", 5, number]], kind, [got])
+    for process, cells in ((1, run.early), (2, run.late)):
         if process == 1 and not cells:
             continue
-        both(process, "assign", [5], "ok", [5], **{"seek-to-beginning?": True})
-        for page in paged(cells, told.pages):
-            pairs = [[at, 99 if value == "stranger" else int(value[1:])] for at, value in page]
-            both(process, "poll", [["poll"]], "ok", [["poll", {"5": pairs}]])
+        add_call(process, "assign", [5], "ok", [5], **{"seek-to-beginning?": True})
+        for page in paged(cells, run.pages):
+            pairs = [
+                [offset, 99 if value == "stranger" else int(value[1:])] for offset, value in page
+            ]
+            add_call(process, "poll", [["poll"]], "ok", [["poll", {"5": pairs}]])
+        # Repeated empty polls show that the final read has reached the end of the log.
         if process == 2:
             for _ in range(3):
-                both(process, "poll", [["poll"]], "ok", [["poll", {}]])
+                add_call(process, "poll", [["poll"]], "ok", [["poll", {}]])
     lines.insert(2, {"process": "nemesis", "type": "info", "f": "kill", "value": None, "time": 1})
     return lines
 
 
 class Cluster:
-    """Two keys that several processes of Jepsen's kafka workload use at the same time."""
+    """Simulates Jepsen's kafka workload on two partitions, which Jepsen calls keys.
+
+    The processes 0 to 3 run concurrently, and 8 and 9 do the final reads. `open` holds each call in
+    progress: its name, its request, and its result if it has already taken effect.
+    """
 
     def __init__(self, random: Random) -> None:
         self.random = random
@@ -189,46 +211,47 @@ class Cluster:
         self.values = count()
 
     def history(self, length: int, gone: int = 0) -> list[Line]:
-        """Some steps, then as many acknowledged records are gone, then readings to the end."""
+        """Take `length` random steps, lose `gone` acknowledged records, and read both logs."""
         for _ in range(length):
             process = self.random.randrange(4)
             (self.end if process in self.open else self.begin)(process)
         for process in list(self.open):
             self.end(process)
-        sent = {
+        # A completed send has the value [["send", key, [offset, value]]].
+        acknowledged = {
             each["value"][0][2][1]
             for each in self.lines
             if each["type"] == "ok" and each["f"] == "send"
         }
         for key, log in self.logs.items():
             for cell in self.random.sample(log, len(log)):
-                if gone and cell[1] in sent:
+                if gone and cell[1] in acknowledged:
                     self.logs[key].remove(cell)
                     gone -= 1
         for process in (8, 9):
             self.entry(process, "invoke", "assign", [1, 2], **{"seek-to-beginning?": True})
             self.entry(process, "ok", "assign", [1, 2], **{"seek-to-beginning?": True})
             self.at[process] = {1: 0, 2: 0}
-            empty = 0
-            while empty < 3:
+            empty_polls = 0
+            while empty_polls < 3:
                 self.entry(process, "invoke", "poll", [["poll"]])
                 found = self.poll(process)
-                empty = 0 if found else empty + 1
+                empty_polls = 0 if found else empty_polls + 1
                 self.entry(process, "ok", "poll", [["poll", found]])
         return self.lines
 
     def entry(self, process: int, kind: str, name: str, value: Any, **more: Any) -> None:
-        """Write an entry down."""
+        """Append one line to the history."""
         self.lines.append({"process": process, "type": kind, "f": name, "value": value, **more})
 
     def begin(self, process: int) -> None:
-        """A process begins something; a send is stored now or at its end."""
+        """Invoke a random call. A send or a poll takes effect either now or when it completes."""
         name = self.random.choice(["send", "send", "poll", "poll", "poll", "assign"])
         if name == "send":
             key, value = self.random.choice([1, 2]), next(self.values)
             asked: Any = [["send", key, value]]
-            at = self.store(key, value) if self.random.random() < 0.5 else None
-            self.open[process] = name, asked, at
+            offset = self.store(key, value) if self.random.random() < 0.5 else None
+            self.open[process] = name, asked, offset
         else:
             asked = [["poll"]] if name == "poll" else [1, 2]
             got = self.poll(process) if name == "poll" and self.random.random() < 0.5 else None
@@ -236,7 +259,7 @@ class Cluster:
         self.entry(process, "invoke", name, asked)
 
     def end(self, process: int) -> None:
-        """It ends, well or not."""
+        """Complete a process's call. A send may fail, or have an unknown outcome ("info")."""
         name, asked, got = self.open.pop(process)
         if name == "assign":
             self.at[process] = dict(self.committed)
@@ -245,27 +268,29 @@ class Cluster:
             found = self.poll(process) if got is None else got
             self.entry(process, "ok", name, [["poll", found]])
         elif got is None and self.random.random() < 0.3:
+            # Only a send that has not been stored may report a definite failure.
             self.entry(process, self.random.choice(["fail", "info"]), name, asked)
         else:
             _, key, value = asked[0]
-            at = self.store(key, value) if got is None else got
+            offset = self.store(key, value) if got is None else got
             if self.random.random() < 0.2:
                 self.entry(process, "info", name, asked)
             else:
-                self.entry(process, "ok", name, [["send", key, [at, value]]])
+                self.entry(process, "ok", name, [["send", key, [offset, value]]])
 
     def store(self, key: int, value: int) -> int:
-        """Append a record; sometimes a transaction leaves a gap."""
+        """Append a record and return its offset. Sometimes a transaction leaves a gap."""
         log = self.logs[key]
-        at = log[-1][0] + self.random.choice([1, 1, 2]) if log else 0
-        log.append((at, value))
-        return at
+        offset = log[-1][0] + self.random.choice([1, 1, 2]) if log else 0
+        log.append((offset, value))
+        return offset
 
     def poll(self, process: int) -> dict[str, list[Cell]]:
-        """What a process is given of the keys that are its own, or of some of them."""
+        """Return the next records of a process's partitions, advance it, and perhaps commit."""
         found = {}
         positions = self.at.get(process, {})
         for key, position in positions.items():
+            # A final reader never gets an empty page while records are left.
             page = [cell for cell in self.logs[key] if cell[0] >= position][
                 : self.random.choice([0, 1, 3]) if process < 8 else 3
             ]
@@ -278,16 +303,16 @@ class Cluster:
 
 
 def group_logs(random: Random, gone: int = 0) -> list[str]:
-    """Two Kafka producers that count alike, and a group of consumers that is rebalanced.
+    """Return the logs of two Kafka producers, and of two consumers that are rebalanced.
 
-    So many records were acknowledged and are gone before anybody reads them.
+    Both producers send the same values. `gone` acknowledged records are lost before any read.
     """
     logs: list[list[Cell]] = [[], []]
     ends = [0, 0]
-    told: list[list[Line]] = [[{"name": "startup_complete"}] for _ in range(2)]
+    producers: list[list[Line]] = [[{"name": "startup_complete"}] for _ in range(2)]
     acknowledged = []
     for value in range(random.randint(2, 12)):
-        for lines in told:
+        for lines in producers:
             partition = random.randrange(2)
             outcome = random.choice(["success", "success", "success", "error", "error but stored"])
             event = {"key": None, "value": str(value), "topic": "t"}
@@ -303,22 +328,23 @@ def group_logs(random: Random, gone: int = 0) -> list[str]:
     for partition, cell in random.sample(acknowledged, min(gone, len(acknowledged))):
         logs[partition].remove(cell)
     if random.random() < 0.5:
-        told[0].append({"name": "shutdown_complete"})
-    told[1].append({"name": "shutdown_complete"})
-    return [*map(written, told), *consumed(random, logs)]
+        # Otherwise the first producer was killed, and its log just stops.
+        producers[0].append({"name": "shutdown_complete"})
+    producers[1].append({"name": "shutdown_complete"})
+    return [*map(written, producers), *consumed(random, logs)]
 
 
 def consumed(random: Random, logs: list[list[Cell]]) -> list[str]:
-    """What two consumers print who read all partitions to their end, in turns."""
+    """Return the logs of two consumers in one group, which together read every partition."""
     begun = [{"name": "startup_complete"}, {"name": "partitions_assigned", "partitions": []}]
-    told: list[list[Line]] = [list(begun) for _ in range(2)]
+    consumers: list[list[Line]] = [list(begun) for _ in range(2)]
     committed, time = [0, 0], count()
-    while any(log and committed[at] <= log[-1][0] for at, log in enumerate(logs)):
-        for at, log in enumerate(logs):
-            lines = told[random.randrange(2)]
-            place = {"topic": "t", "partition": at}
+    while any(log and committed[partition] <= log[-1][0] for partition, log in enumerate(logs)):
+        for partition, log in enumerate(logs):
+            lines = consumers[random.randrange(2)]
+            place = {"topic": "t", "partition": partition}
             lines.append({"name": "partitions_assigned", "partitions": [place]})
-            position = committed[at]
+            position = committed[partition]
             for _ in range(random.randrange(3)):
                 page = [cell for cell in log if cell[0] >= position][: random.choice([1, 2, 4])]
                 for offset, value in page:
@@ -329,7 +355,8 @@ def consumed(random: Random, logs: list[list[Cell]]) -> list[str]:
                     consumed = {"count": len(page), "partitions": [summary]}
                     lines.append({"name": "records_consumed", **consumed})
                     position = page[-1][0] + 1
+                    # Without a commit, the partition's next owner reads these records again.
                     if random.random() < 0.6:
-                        committed[at] = position
+                        committed[partition] = position
             lines.append({"name": "partitions_revoked", "partitions": [place]})
-    return list(map(written, told))
+    return list(map(written, consumers))

@@ -64,7 +64,7 @@ def formatted(entries):
 
 
 def stored():
-    """The entries of all golden files, by path and name."""
+    """Read all golden files, and return their entries by path and name."""
     return {path: parsed(path.read_text("utf-8")) for path in sorted(FOLDER.glob("*.txt"))}
 
 
@@ -93,6 +93,7 @@ def name_of(item):
         return f"$ {line.args[0]}"
     case = item.name.removeprefix(item.originalname)
     case = case.replace(sys.executable, "python").replace(f"{TESTS.parent}/", "")
+    # The checksum keeps two long ids apart after they are cut.
     if len(case) > 70:
         case = f"{case[:60]}...{zlib.crc32(case.encode()):08x}]"
     return f"{item.path.name}::{item.originalname}{case}"
@@ -111,6 +112,7 @@ def orphans(files):
 
     @cache
     def users(file):
+        """Return the test functions of a file that have the parameter `golden`."""
         source = "".join(each.read_text("utf-8") for each in TESTS.rglob(file))
         return re.findall(r"(?ms)^def (test_\w+)\((?:(?!:\n).)*?\bgolden\b", source)
 
@@ -123,7 +125,7 @@ def orphans(files):
 
 
 class Golden:
-    """Collects the words of one test, for the golden files of the commands that print them."""
+    """Collects the output that one test wants compared, without what differs between machines."""
 
     def __init__(self, temporary):
         self.texts = defaultdict(list)
@@ -136,7 +138,7 @@ class Golden:
         )
 
     def __call__(self, command, text, *naming):
-        """Hand in a message, an error or a list of lines.
+        """Add the output of a command: a message, an error or a list of lines.
 
         Each of `naming` (an id, an option, a file) must occur in it, and only the lines that
         contain one of them are stored.
@@ -154,28 +156,28 @@ class Golden:
 
     @contextmanager
     def raises(self, command, kind, *naming):
-        """Like `pytest.raises`, and hand in the message of the error."""
+        """Like `pytest.raises`, and add the error's message to the output."""
         with pytest.raises(kind) as raised:
             yield raised
         self(command, raised.value, *naming)
 
     def entries(self):
-        """What was handed in, by the path of the golden file."""
+        """Return the collected output, by the path of its golden file."""
         return {path: "\n".join(texts) for path, texts in self.texts.items()}
 
 
 def left_over(files, item):
     """The path and name of each entry for a case that the item's test function no longer has."""
-    mine = function_of(name_of(item))
+    function = function_of(name_of(item))
     return [
         (path, name)
         for path, entries in files.items()
         for name in entries
-        if name not in item.stash[SIBLINGS] and function_of(name) == mine
+        if name not in item.stash[SIBLINGS] and function_of(name) == function
     ]
 
 
-def update(item, found):
+def update(item, output):
     """Replace the entries of a test, and remove those of its cases that are gone."""
     name = name_of(item)
     with rewriting() as files:
@@ -183,15 +185,15 @@ def update(item, found):
             entries.pop(name, None)
         for path, gone in left_over(files, item):
             del files[path][gone]
-        for path, text in found.items():
+        for path, text in output.items():
             files[path][name] = text
 
 
-def differences(item, found):
-    """Yield the lines that say how the golden files differ from what a test handed in."""
+def differences(item, output):
+    """Yield the lines that say how the golden files differ from a test's output."""
     name, files = name_of(item), stored_once()
-    for path in sorted({*files, *found}):
-        old, new = files.get(path, {}).get(name, ""), found.get(path, "")
+    for path in sorted({*files, *output}):
+        old, new = files.get(path, {}).get(name, ""), output.get(path, "")
         where = f"tests/golden/{path.name}"
         yield from difflib.unified_diff(
             old.splitlines(), new.splitlines(), where, "now", lineterm=""
@@ -221,16 +223,18 @@ def pytest_configure(config):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem():
-    made = yield
-    if isinstance(made, list):
-        items = [each for each in made if "golden" in getattr(each, "fixturenames", ())]
+    """Note the names of all cases of a test, so that a deselected case does not look deleted."""
+    collected = yield
+    if isinstance(collected, list):
+        items = [each for each in collected if "golden" in getattr(each, "fixturenames", ())]
         names = frozenset(map(name_of, items))
         for item in items:
             item.stash[SIBLINGS] = names
-    return made
+    return collected
 
 
 def pytest_collection_modifyitems(config, items):
+    """With `--update-golden`, select the tests that use `golden`, and drop outdated entries."""
     if config.getoption("update_golden"):
         config.hook.pytest_deselected(items=[each for each in items if SIBLINGS not in each.stash])
         items[:] = [each for each in items if SIBLINGS in each.stash]
@@ -241,12 +245,13 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item):
+    """After a test has passed, compare its output with the golden files, or store it there."""
     result = yield  # if the test failed this raises, so its words are never stored
     if SIBLINGS in item.stash:
-        found = item.funcargs["golden"].entries()
+        output = item.funcargs["golden"].entries()
         if item.config.getoption("update_golden"):
-            update(item, found)
-        elif lines := list(differences(item, found)):
+            update(item, output)
+        elif lines := list(differences(item, output)):
             advice = "If the change is intended, run `pytest --last-failed --update-golden`."
             pytest.fail("\n".join([*lines, advice]), pytrace=False)
     return result

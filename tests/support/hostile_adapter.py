@@ -1,4 +1,10 @@
-"""An adapter that misbehaves in one named way, in nothing but the standard library."""
+"""An adapter program that violates the wire protocol, to test how `conform run` reports that.
+
+Its argument names one of the functions below, as in `hostile_adapter.py half_a_line`. Most of them
+complete the handshake, and misbehave at the first call. A final sleep keeps the process alive, so
+that the harness reports the misbehaviour and not an exit. An *effect* is a request that an adapter
+sends to the harness during a call. Only the standard library is used.
+"""
 
 import json
 import os
@@ -19,7 +25,7 @@ OK = {"tag": "ok", "value": {"#tup": []}}
 
 
 def write(text: str) -> None:
-    """Write as it is."""
+    """Write text to standard output at once."""
     sys.stdout.write(text)
     sys.stdout.flush()
 
@@ -30,7 +36,7 @@ def say(message: dict[str, object]) -> None:
 
 
 def hear() -> dict[str, object]:
-    """Read a message, or leave where there is none."""
+    """Read a message, or exit at the end of the input."""
     line = sys.stdin.readline()
     if not line:
         sys.exit(0)
@@ -39,7 +45,7 @@ def hear() -> dict[str, object]:
 
 
 def greeted() -> dict[str, object]:
-    """Be nice until the first call; that call."""
+    """Answer the handshake and any resets correctly, and return the first other message."""
     while True:
         message = hear()
         if message["type"] == "hello":
@@ -51,7 +57,7 @@ def greeted() -> dict[str, object]:
 
 
 def effect(number: object, call: object) -> dict[str, object]:
-    """A command that nobody asked for."""
+    """Return an effect that no call needs: a command that creates the topic u."""
     command = {"tag": "create_topic", "value": {"topic": "u", "bits": 1}}
     args = {"command": command}
     return {"type": "effect", "id": number, "call": call, "kind": "command", "args": args}
@@ -71,13 +77,13 @@ def half_a_line() -> None:
 
 
 def half_a_line_and_leave() -> None:
-    """Leave in the middle of a line."""
+    """Exit in the middle of a line."""
     greeted()
     write('{"type": "rep')
 
 
 def silence() -> None:
-    """Say nothing."""
+    """Never reply to the first call."""
     greeted()
     time.sleep(60)
 
@@ -90,7 +96,7 @@ def flood() -> None:
 
 
 def chatter() -> None:
-    """Write megabytes on standard error, and then leave."""
+    """Write megabytes to standard error, and then exit."""
     greeted()
     for _ in range(200):
         os.write(2, b"y" * 65536)
@@ -98,19 +104,19 @@ def chatter() -> None:
 
 
 def leave() -> None:
-    """Leave early."""
+    """Exit with the code 3 instead of replying."""
     greeted()
     sys.exit(3)
 
 
 def killed() -> None:
-    """Be ended by a signal."""
+    """Die of SIGKILL instead of replying."""
     greeted()
     os.kill(os.getpid(), signal.SIGKILL)
 
 
 def grandchild() -> None:
-    """Leave behind somebody who holds the pipe."""
+    """Exit, while a child process keeps the pipes open."""
     greeted()
     subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", *sys.argv[2:]])
     os._exit(4)
@@ -129,13 +135,13 @@ def a_fraction() -> None:
 
 
 def a_key_twice() -> None:
-    """Answer an object with a key that stands twice."""
+    """Reply with a JSON object that has a duplicate key."""
     call = greeted()
     write(f'{{"type": "reply", "id": {call["id"]}, "id": 7, "value": 1}}\n')
 
 
 def deep() -> None:
-    """Answer what is nested a hundred thousand times."""
+    """Reply with lists that are nested 100,000 deep."""
     greeted()
     write("[" * 100_000 + "]" * 100_000 + "\n")
 
@@ -148,7 +154,7 @@ def huge() -> None:
 
 
 def many_values() -> None:
-    """Answer a line of a few megabytes that asks for a lot of memory."""
+    """Reply with a line of 12 MB that takes far more memory once it is parsed."""
     greeted()
     write("[" + "{}," * 4_000_000 + "{}]\n")
 
@@ -160,13 +166,13 @@ def many_digits() -> None:
 
 
 def wrong_id() -> None:
-    """Answer another call."""
+    """Reply with the id of a call that was never made."""
     greeted()
     say({"type": "reply", "id": 999, "value": OK})
 
 
 def a_reply_too_many() -> None:
-    """Answer a call, and then one that nobody made."""
+    """Reply to one call twice."""
     call = greeted()
     write(2 * (json.dumps({"type": "reply", "id": call["id"], "value": OK}) + "\n"))
     time.sleep(60)
@@ -206,13 +212,13 @@ def slow_drip() -> None:
 
 
 def not_utf8() -> None:
-    """Write bytes that are no text."""
+    """Write bytes that are not valid UTF-8."""
     greeted()
     os.write(1, b'{"type": "\xff\xfe"}\n')
 
 
 def unknown_type() -> None:
-    """Say what the protocol does not have."""
+    """Send a message of a type that the protocol does not have."""
     call = greeted()
     say({"type": "banana", "id": call["id"]})
 
@@ -224,7 +230,7 @@ def not_an_object() -> None:
 
 
 def another_protocol() -> None:
-    """Speak another protocol."""
+    """Announce an unsupported version of the protocol."""
     hear()
     say({**WELCOME, "protocol": 2})
     time.sleep(60)
@@ -236,19 +242,19 @@ def deaf() -> None:
 
 
 def banner() -> None:
-    """Say what it is before anybody asked."""
+    """Print a startup banner before the handshake."""
     write("broker 1.0 is starting\n")
     time.sleep(60)
 
 
 def old_id() -> None:
-    """Answer the message before."""
+    """Reply with the id of the previous message."""
     call = greeted()
     say({"type": "reply", "id": int(str(call["id"])) - 1, "value": OK})
 
 
 def closed_input() -> None:
-    """Answer, and hear nothing more."""
+    """Close standard input, and then reply."""
     call = greeted()
     os.close(0)
     say({"type": "reply", "id": call["id"], "value": OK})
@@ -256,14 +262,14 @@ def closed_input() -> None:
 
 
 def closed_output() -> None:
-    """Say nothing more, and live on."""
+    """Close standard output, and keep running."""
     greeted()
     os.close(1)
     time.sleep(60)
 
 
 def flood_behind_closed_output() -> None:
-    """Say nothing more, and complain for ever."""
+    """Close standard output, and write to standard error for ever."""
     greeted()
     os.close(1)
     while True:
@@ -271,7 +277,7 @@ def flood_behind_closed_output() -> None:
 
 
 def daemon() -> None:
-    """Leave behind somebody of another session who holds the pipes."""
+    """Exit, while a daemon outside this process group keeps the pipes open."""
     greeted()
     if os.fork() == 0:
         os.setsid()
@@ -283,14 +289,14 @@ def daemon() -> None:
 
 
 def deaf_to_signals() -> None:
-    """Say nothing, and do not leave when asked to."""
+    """Never reply, and ignore the signals that ask a process to end."""
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGPIPE):
         signal.signal(number, signal.SIG_IGN)
     silence()
 
 
 def stopped() -> None:
-    """Stop, and wait for somebody to say that it goes on."""
+    """Suspend this process with SIGSTOP."""
     greeted()
     os.kill(os.getpid(), signal.SIGSTOP)
 
@@ -302,7 +308,7 @@ def odd_signal() -> None:
 
 
 def crash() -> None:
-    """Crash in every call, politely."""
+    """Answer every call with a well-formed report of a crash."""
     while True:
         call = greeted()
         if call["type"] == "bye":

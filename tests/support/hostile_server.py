@@ -1,4 +1,4 @@
-"""An adapter on a socket that says whatever a test wants, in a thread of the test."""
+"""An adapter on a loopback socket that replies with any bytes that a test chooses."""
 
 import json
 import socket
@@ -13,19 +13,19 @@ WELCOME = {
     "ops": ["open", "create_topic", "active_range_ids"],
     "level": "L1",
 }
-"""Who answers, as long as nothing else is wanted."""
+"""The default reply to the handshake."""
 Say = Callable[[bytes], Iterator[bytes]]
-"""What is said in place of a reply, given the id of the call as text."""
+"""Yields the bytes to send in place of a reply, given the id of the call."""
 
 
 class Server:
-    """Speaks the protocol on a socket, up to the first call."""
+    """Answers the handshake correctly, and each call with what `say` yields."""
 
     def __init__(self, say: Say) -> None:
         self.say = say
         self.welcome = json.dumps(WELCOME).encode()
         self.ready: object = None
-        """What answers a reset, in place of its id."""
+        """A wrong id for the reply to a reset; None for the right one."""
         self.socket = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.socket.getsockname()[1]}"
         Thread(target=self._serve, daemon=True).start()
@@ -37,20 +37,23 @@ class Server:
         self.socket.close()
 
     def _serve(self) -> None:
+        """Serve one connection after the other, until the listening socket is closed."""
         while True:
             try:
                 connection, _ = self.socket.accept()
             except OSError:
                 return
             try:
-                with connection, connection.makefile("rb") as heard:
-                    for each in heard:
-                        for part in self._said(json.loads(each)):
+                with connection, connection.makefile("rb") as requests:
+                    for line in requests:
+                        for part in self._said(json.loads(line)):
                             connection.sendall(part)
             except OSError:
+                # The harness may hang up in the middle of a bad reply.
                 pass
 
     def _said(self, message: dict[str, object]) -> Iterator[bytes]:
+        """Yield the bytes of the reply to a message."""
         if message["type"] == "hello":
             yield self.welcome + b"\n"
         elif message["type"] == "call":

@@ -1,4 +1,8 @@
-"""Environments that hold the wheel and one extra, as users install it, and nothing else."""
+"""Installs the wheel into fresh virtual environments, as a user would.
+
+The development environment has every package, so it hides a missing dependency. Each environment
+here has only the wheel and at most one of its extras, such as `malachi-model[site]`.
+"""
 
 import fcntl
 import os
@@ -24,8 +28,9 @@ def once(tmp_path_factory, name, make):
     return folder
 
 
-def uv(*words):
-    subprocess.run([sys.executable, "-m", "uv", "--quiet", *words], check=True)
+def uv(*arguments):
+    """Run the package manager uv."""
+    subprocess.run([sys.executable, "-m", "uv", "--quiet", *arguments], check=True)
 
 
 def wheel(tmp_path_factory):
@@ -51,15 +56,15 @@ def environment(tmp_path_factory, extra):
 
 
 def variables(installed):
-    """The variables of a user who has activated an environment, and has no checkout."""
-    kept = {name: each for name, each in os.environ.items() if not name.startswith("PYTHON")}
+    """Return the environment variables of a user who has activated the environment `installed`."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     return kept | {"PATH": f"{installed / 'bin'}{os.pathsep}{os.environ['PATH']}"}
 
 
-def run_there(installed, folder, program, *words):
-    """Run a program of an environment in a folder."""
+def run_there(installed, folder, program, *arguments):
+    """Run a program of the environment `installed` in a folder, and answer "1" if it prompts."""
     return subprocess.run(
-        [installed / "bin" / program, *words],
+        [installed / "bin" / program, *arguments],
         cwd=folder,
         env=variables(installed),
         input="1\n",

@@ -1,4 +1,4 @@
-"""Questions about a JUnit file."""
+"""Checks the JUnit XML reports that commands write for CI systems."""
 
 import re
 from functools import cache
@@ -9,6 +9,7 @@ SCHEMA = Path(__file__).resolve().parents[1] / "data/schemas/junit-10.xsd"
 
 @cache
 def schema():
+    """Return the schema with which Jenkins validates a report."""
     import xmlschema  # noqa: PLC0415 - slow to import
 
     return xmlschema.XMLSchema(SCHEMA)

@@ -1,4 +1,17 @@
-"""Cases for the laws, made by hand: where one holds, and what breaks one conjunct of it alone."""
+"""Examples for the invariants of Malachi's protocol: arguments that satisfy or violate each one.
+
+An invariant that is too weak passes every search. So a test removes each condition of each
+invariant in turn, and requires that some case here notices. This module has the shared values and
+the first cases, and its siblings have the rest.
+
+The range `HERE` has the segments `FIRST` and `SECOND`, on the brokers `A` and `B`. A *listing* is a
+range's segments, as pairs of an id and metadata: `OPEN` is active from offset 0, `CLOSED` is sealed
+with three records, and `NEXT` is active from offset 3.
+
+`SEEN` is an idle frontend's state for that range. Its `counter`, the next offset, is 3. It may
+cache an active segment as its `head` (`HEAD` for the first, `LATER` for the second). It *owes a
+roll* while it still has to fence a segment (stop its writes) and seal it.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -65,23 +78,23 @@ POSITIONS: Positions = Map({HERE: Cursor(0, Offset(1))})
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """Values that a law is shown, and what it says of them."""
+    """Arguments for an invariant, and whether it should hold for them."""
 
     law: Callable[..., bool]
     values: tuple[object, ...]
     broken: str
-    """What of the conclusion they break; empty where the law holds."""
+    """Which condition the arguments violate; empty if the invariant holds."""
     named: Mapping[str, bool] = field(default_factory=dict)
 
     def holds(self, law: Callable[..., bool]) -> bool:
-        """What a law, or less of it, says of these values."""
+        """Call an invariant, or a weakened version of it, with these arguments."""
         return law(*self.values, **self.named)
 
 
 def cases_of(
     law: Callable[..., bool], holds: tuple[object, ...], /, **broken: tuple[object, ...]
 ) -> Iterator[Case]:
-    """One case in which a law holds, and one for each thing that breaks it."""
+    """Yield one case in which an invariant holds, and one for each named way to violate it."""
     yield Case(law, holds, "")
     for what, values in broken.items():
         yield Case(law, values, what)
@@ -93,19 +106,20 @@ def tell(
     holds: Iterable[tuple[object, ...]],
     broken: Iterable[tuple[object, ...]],
 ) -> Iterator[Case]:
-    """The cases in which a law holds, and then those in which it does not."""
+    """Yield a case for each tuple of arguments: `holds` satisfy the invariant, `broken` do not."""
     yield from (Case(law, values, "") for values in holds)
-    yield from (Case(law, values, f"broken {place}") for place, values in enumerate(broken))
+    yield from (Case(law, values, f"broken {index}") for index, values in enumerate(broken))
 
 
 def record(offset: int, value: bytes = b"v") -> Record:
-    """A record where it was placed."""
+    """Return a record that is stored at an offset."""
     return Record(None, value, offset=Offset(offset))
 
 
 def of_placing() -> Iterator[Case]:
-    """The refusal names how many domains there are, and how many were asked for."""
+    """Cases for a refused placement, which must count the failure domains correctly."""
     wish = Wish((A, B, C), 3, None, Map[Broker, Attributes](), 4, is_hard=True)
+    # Arguments: reply, wish
     law = placing.a_placement_is_refused_only_where_domains_are_missing
     yield from cases_of(
         law,
@@ -118,25 +132,27 @@ def of_placing() -> Iterator[Case]:
 
 
 def of_producing() -> Iterator[Case]:
-    """An answer is acknowledged at the offsets that it names."""
+    """Cases for acknowledging a batch at the offsets that its primary has reported."""
     heard = Heard(FIRST, (record(3), record(4)), Appended(Offset(4)))
-    told = Acknowledged(FIRST, Offset(3), Offset(4), heard.records)
+    acknowledged = Acknowledged(FIRST, Offset(3), Offset(4), heard.records)
+    # Arguments: heard, acknowledged
     law = producing.an_answered_batch_is_acknowledged_where_it_stands
     yield from cases_of(
         law,
-        (heard, told),
-        first=(heard, replace(told, first=Offset(2))),
-        last=(heard, replace(told, last=Offset(5))),
+        (heard, acknowledged),
+        first=(heard, replace(acknowledged, first=Offset(2))),
+        last=(heard, replace(acknowledged, last=Offset(5))),
         nothing=(heard, None),
-        refused=(replace(heard, reply=Sealed(Offset(3))), told),
+        refused=(replace(heard, reply=Sealed(Offset(3))), acknowledged),
     )
     yield Case(law, (replace(heard, reply=Sealed(Offset(3))), None), "")
 
 
 def of_ranges() -> Iterator[Case]:
-    """A range keeps its keys and its ancestors, and stays retired."""
+    """Cases for a range that must keep its keys and its ancestors, and stay retired."""
     block = Range(Position(0), Position(2), 4, State.SEALED, (HERE,))
     before = ((CHILD, block),)
+    # Arguments: before, after
     law = ranges.a_range_that_was_listed_keeps_its_block
     yield from cases_of(
         law,
@@ -153,27 +169,31 @@ def of_ranges() -> Iterator[Case]:
 
 
 def of_refreshing() -> Iterator[Case]:
-    """What a refresh and a mute primary leave as it was."""
-    busy = replace(SEEN, head=HEAD, listing=((FIRST, OPEN),))
-    done = replace(SEEN, listing=((FIRST, CLOSED),))
+    """Cases for what a frontend keeps after a refresh, or when a primary does not answer."""
+    writing = replace(SEEN, head=HEAD, listing=((FIRST, OPEN),))
+    sealed = replace(SEEN, listing=((FIRST, CLOSED),))
+    # Arguments: before, after
     law = refreshing.no_sealed_head_survives_a_refresh
     yield from cases_of(
         law,
-        (busy, busy),
-        head=(busy, replace(busy, head=None)),
-        counter=(busy, replace(busy, counter=Offset(4))),
-        stale=(busy, replace(done, head=HEAD)),
-        edge=(busy, replace(done, counter=Offset(4))),
-        new=(SEEN, busy),
+        (writing, writing),
+        head=(writing, replace(writing, head=None)),
+        counter=(writing, replace(writing, counter=Offset(4))),
+        stale=(writing, replace(sealed, head=HEAD)),
+        edge=(writing, replace(sealed, counter=Offset(4))),
+        new=(SEEN, writing),
     )
-    yield Case(law, (replace(busy, counter=Offset(5)), done), "")
+    yield Case(law, (replace(writing, counter=Offset(5)), sealed), "")
     retired = replace(SEEN, listing=(), is_retired=True)
-    yield Case(law, (busy, retired), "")
-    yield Case(law, (replace(busy, counter=Offset(5)), replace(done, is_retired=True)), "")
-    yield Case(law, (busy, replace(retired, head=HEAD)), "the head of a retired range")
-    yield Case(law, (busy, replace(retired, counter=Offset(4))), "the counter of a retired range")
-    yield Case(law, (replace(busy, listing=()), replace(busy, listing=())), "")
+    yield Case(law, (writing, retired), "")
+    yield Case(law, (replace(writing, counter=Offset(5)), replace(sealed, is_retired=True)), "")
+    yield Case(law, (writing, replace(retired, head=HEAD)), "the head of a retired range")
+    yield Case(
+        law, (writing, replace(retired, counter=Offset(4))), "the counter of a retired range"
+    )
+    yield Case(law, (replace(writing, listing=()), replace(writing, listing=())), "")
     yield Case(law, (SEEN, SEEN), "")
+    # Arguments: before, after
     law = refreshing.a_known_end_survives_a_mute_primary
     unknown = replace(SEEN, is_recovered=False)
     yield from cases_of(
@@ -188,7 +208,7 @@ def of_refreshing() -> Iterator[Case]:
 
 
 def of_unread() -> Iterator[Case]:
-    """A vnode that did not answer keeps its topics and its groups."""
+    """Cases for a vnode that did not answer: the frontend keeps its cached topics and commits."""
     key = (Group("g"), TOPIC)
     shard = Shard(Map({TOPIC: Topic(4)}), Map(), Map(), Map({key: POSITIONS}))
     vnode = VnodeId("v")
@@ -198,6 +218,7 @@ def of_unread() -> Iterator[Case]:
 
     read = Viewed(Map(), frozenset({vnode}), ())
     yield from cases_of(
+        # Arguments: before, read, after
         refreshing.an_unread_vnode_keeps_what_was_held,
         (known(shard), read, known(shard)),
         topics=(known(shard), read, known(replace(shard, topics=Map()))),
@@ -206,11 +227,12 @@ def of_unread() -> Iterator[Case]:
 
 
 def of_rolling() -> Iterator[Case]:
-    """A lost race and a sent fence."""
+    """Cases for a seal that another frontend has recorded first, and for a fence that was sent."""
     closing = Closing(FIRST, Offset(0), Offset(3), ByteSize(30))
     recorded = ((FIRST, CLOSED),)
     before = replace(SEEN, head=HEAD, counter=Offset(5), listing=((FIRST, OPEN),))
     after = replace(SEEN, listing=recorded)
+    # Arguments: recorded, closing, before, after
     law = rolling.a_conflict_takes_the_length_on_record
     yield from cases_of(
         law,
@@ -224,6 +246,7 @@ def of_rolling() -> Iterator[Case]:
     yield Case(law, (recorded, closing, replace(before, listing=recorded), before), "")
     sent = replace(SEEN, owed=replace(ROLL, fence_sent_at=NOW), awaited=Fencing(FIRST, NOW))
     yield from cases_of(
+        # Arguments: after, now
         rolling.a_sent_fence_is_marked,
         (sent, NOW),
         owed=(replace(sent, owed=None), NOW),
@@ -234,7 +257,7 @@ def of_rolling() -> Iterator[Case]:
 
 
 def of_reading() -> Iterator[Case]:
-    """Skips are in order, not empty, and cover nothing that is stored."""
+    """Cases for skips, the gaps that a page reports: in order, not empty, and really gaps."""
     stored = Passed(0, record(4), is_stored=True, is_in_slice=True, is_known=True)
     gone = Skip(HERE, HERE, Offset(0), Count(2), Origin.START, Source.SELF)
     later = replace(gone, from_offset=Offset(3), offsets=Count(1))

@@ -1,4 +1,9 @@
-"""Answers for which each invariant of harm holds, and some for which it does not."""
+"""Examples for the invariants about what clients can observe, such as a lost record.
+
+`TABLE` gives each invariant two lists: observations that satisfy it, and observations that violate
+it. In most of them, the records `ONE` and `TWO` were acknowledged at the offsets 0 and 1 of the
+range `HERE`. A *skip* tells a consumer that some offsets are gone.
+"""
 
 from dataclasses import replace
 
@@ -30,19 +35,19 @@ OLD = Retained(is_removed=False, age=2, size=5, closed_for=2, max_age=1, max_byt
 
 
 def read(*records, expired=(), **stream):
-    """A consumer that is owed both records, and has these."""
+    """Return a consumer that should get both records, and has got these."""
     given = replace(Stream(HERE, range(1), records, (), "caught up"), **stream)
     return Consumed((given,), BOTH, BOTH, frozenset(expired), frozenset({(b"one", b"two")}), 2, 2)
 
 
 def after_a_loss(*skips):
-    """One that has the second record, and these skips for the first."""
-    told = tuple(Skip(HERE, HERE, *each, Origin.START, Source.SELF) for each in skips)
-    return read(TWO, expired=[FIRST], skips=told)
+    """Return a consumer that got only `TWO`, since `ONE` expired. A skip is (offset, count)."""
+    reported = tuple(Skip(HERE, HERE, *each, Origin.START, Source.SELF) for each in skips)
+    return read(TWO, expired=[FIRST], skips=reported)
 
 
 def promised(consumed):
-    """The same, if the records were acknowledged through another frontend."""
+    """Return the same consumer, but with the records acknowledged through another frontend."""
     return replace(consumed, due=frozenset(), promised=BOTH)
 
 

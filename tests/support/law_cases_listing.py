@@ -1,4 +1,16 @@
-"""Cases for the laws of ranges, placing and healing, made by hand."""
+"""Examples for the invariants of ranges, replica placement and healing.
+
+`tell` takes an invariant, tuples of arguments that satisfy it (`holds`), and tuples that violate it
+(`broken`). Together they show that each condition of the invariant is needed.
+
+The range `HERE` has the segments `FIRST` and `SECOND`, on the brokers `A` and `B`. A *listing* is a
+range's segments, as pairs of an id and metadata: `OPEN` is active from offset 0, `CLOSED` is sealed
+with three records, and `NEXT` is active from offset 3.
+
+`SEEN` is an idle frontend's state for that range. Its `counter`, the next offset, is 3. It may
+cache an active segment as its `head` (`HEAD` for the first, `LATER` for the second). It *owes a
+roll* while it still has to fence a segment (stop its writes) and seal it.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -39,8 +51,8 @@ from tests.support.law_cases import (
     tell,
 )
 
-ONE, DONE = ((FIRST, OPEN),), ((FIRST, CLOSED),)
-BOTH = (*DONE, (SECOND, NEXT))
+ONE_ACTIVE, ONE_SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
+BOTH = (*ONE_SEALED, (SECOND, NEXT))
 LOG = Copy(Offset(0), (record(0), record(1), record(2)), (Offset(3), ByteSize(30)))
 SHORT = replace(LOG, records=LOG.records[:1])
 WISH = Wish((A, B, C), 2, None, Map[Broker, Attributes](), 2, is_hard=True)
@@ -48,41 +60,49 @@ RETIRED = Range(Position(0), Position(4), 4, State.SEALED)
 
 
 def of_ranges() -> Iterator[Case]:
-    """What the control plane lists of a range."""
+    """Cases for the segments of a range: they leave no gaps, and a sealed length is final."""
     yield from tell(
         ranges.the_segments_of_a_range_tile_its_offsets,
         holds=[(BOTH,), (((SECOND, NEXT),),)],
         broken=[
             (((FIRST, NEXT),),),
-            ((*DONE, (SECOND, replace(NEXT, start_offset=Offset(4)))),),
+            ((*ONE_SEALED, (SECOND, replace(NEXT, start_offset=Offset(4)))),),
         ],
     )
     yield from tell(
+        # Arguments: before, after
         ranges.a_new_segment_begins_where_the_sealed_ones_end,
-        holds=[(DONE, BOTH), ((), ((SECOND, NEXT),))],
-        broken=[(DONE, (*DONE, (SECOND, OPEN)))],
+        holds=[(ONE_SEALED, BOTH), ((), ((SECOND, NEXT),))],
+        broken=[(ONE_SEALED, (*ONE_SEALED, (SECOND, OPEN)))],
     )
+    # Arguments: before, segment_id, after
     law = ranges.a_seal_that_comes_second_moves_nothing
     yield from tell(
         law,
-        holds=[((), FIRST, ONE), (ONE, FIRST, DONE), (DONE, FIRST, DONE)],
-        broken=[(DONE, FIRST, ONE)],
+        holds=[
+            ((), FIRST, ONE_ACTIVE),
+            (ONE_ACTIVE, FIRST, ONE_SEALED),
+            (ONE_SEALED, FIRST, ONE_SEALED),
+        ],
+        broken=[(ONE_SEALED, FIRST, ONE_ACTIVE)],
     )
     longer = ((FIRST, replace(CLOSED, length=Count(4))),)
     yield from tell(
+        # Arguments: before, after
         ranges.a_recorded_length_is_final,
-        holds=[(ONE, DONE), (DONE, ()), (DONE, DONE)],
-        broken=[(DONE, ONE), (DONE, longer)],
+        holds=[(ONE_ACTIVE, ONE_SEALED), (ONE_SEALED, ()), (ONE_SEALED, ONE_SEALED)],
+        broken=[(ONE_SEALED, ONE_ACTIVE), (ONE_SEALED, longer)],
     )
 
 
 def of_retired_ranges() -> Iterator[Case]:
-    """What is listed of ranges that are retired, of ancestors, and of what is removed."""
+    """Cases for ranges that were split or merged, and for the removal of segments."""
     active = replace(RETIRED, state=State.ACTIVE)
     yield from tell(
+        # Arguments: block, listing
         ranges.a_retired_range_has_no_head,
-        holds=[(active, ONE), (RETIRED, DONE)],
-        broken=[(RETIRED, ONE)],
+        holds=[(active, ONE_ACTIVE), (RETIRED, ONE_SEALED)],
+        broken=[(RETIRED, ONE_ACTIVE)],
     )
     last = RangeId(TOPIC, Sequence(2))
     child, twice = replace(active, parents=(HERE,)), replace(active, parents=(HERE, HERE))
@@ -102,6 +122,7 @@ def of_retired_ranges() -> Iterator[Case]:
     sealed = Map({vnode: Shard(Map(), Map({HERE: active}), Map({FIRST: CLOSED}), Map())})
     none = Map({vnode: Shard(Map(), Map(), Map(), Map())})
     yield from tell(
+        # Arguments: before, after
         ranges.only_a_sealed_segment_is_removed,
         holds=[(held, held), (sealed, gone), (held, none)],
         broken=[(held, gone)],
@@ -109,25 +130,29 @@ def of_retired_ranges() -> Iterator[Case]:
 
 
 def of_placing() -> Iterator[Case]:
-    """Where copies are kept."""
-    where = Map({A: Map({"rack": "1"}), B: Map({"rack": "1"}), C: Map({"rack": "2"})})
-    racked = replace(WISH, attributes=where, spread_by="rack")
+    """Cases for choosing replicas. `WISH` asks for two of three brokers, in two failure domains."""
+    racks = Map({A: Map({"rack": "1"}), B: Map({"rack": "1"}), C: Map({"rack": "2"})})
+    racked = replace(WISH, attributes=racks, spread_by="rack")
     yield from tell(
+        # Arguments: brokers, attributes, wish
         placing.what_the_membership_says_is_taken_over,
-        holds=[(None, None, WISH), ((A, B, C), None, WISH), (None, where, racked)],
-        broken=[((A, B), None, WISH), (None, where, WISH)],
+        holds=[(None, None, WISH), ((A, B, C), None, WISH), (None, racks, racked)],
+        broken=[((A, B), None, WISH), (None, racks, WISH)],
     )
     yield from tell(
+        # Arguments: replica_set, wish
         placing.a_new_segment_is_placed_on_brokers_that_are_there,
         holds=[((A, B), WISH)],
         broken=[((), WISH), ((A, B), replace(WISH, brokers=(A,)))],
     )
     yield from tell(
+        # Arguments: replica_set, wish
         placing.a_new_segment_has_the_replicas_asked_for_or_all_there_are,
         holds=[((A, B), WISH), ((A,), replace(WISH, brokers=(A,)))],
         broken=[((A, A), WISH), ((A,), WISH), ((A, B, C), WISH)],
     )
     yield from tell(
+        # Arguments: replica_set, wish
         placing.a_hard_policy_places_nothing_thinly,
         holds=[
             ((A, C), racked),
@@ -139,43 +164,57 @@ def of_placing() -> Iterator[Case]:
 
 
 def of_failovers() -> Iterator[Case]:
-    """What a failover may fence and seal."""
+    """Cases for a failover. An `Asking` has the replicas that were fenced, and their ends."""
     asking = Asking(FIRST, (A, B), (), ((A, Offset(3)), (B, Offset(2))))
     alone = replace(asking, asked=(A,), ends=((A, Offset(3)),))
     lower = replace(asking, ends=((A, Offset(2)), (B, Offset(2))))
     yield from tell(
+        # Arguments: listing, asking
         healing.a_failover_fences_no_minority,
-        holds=[((), alone), (ONE, asking)],
-        broken=[(ONE, alone)],
+        holds=[((), alone), (ONE_ACTIVE, asking)],
+        broken=[(ONE_ACTIVE, alone)],
     )
+    # Arguments: before, asking, after
     law = healing.a_failover_seals_only_what_a_majority_answered
     yield from tell(
         law,
-        holds=[(ONE, asking, DONE), (ONE, alone, ONE)],
-        broken=[(ONE, alone, DONE), (ONE, replace(asking, failed=(B,)), DONE)],
+        holds=[(ONE_ACTIVE, asking, ONE_SEALED), (ONE_ACTIVE, alone, ONE_ACTIVE)],
+        broken=[
+            (ONE_ACTIVE, alone, ONE_SEALED),
+            (ONE_ACTIVE, replace(asking, failed=(B,)), ONE_SEALED),
+        ],
     )
     for law in (
+        # Arguments: before, asking, after
         healing.a_failover_seals_at_the_highest_end,
+        # Arguments: before, asking, after
         healing.a_failover_puts_the_holder_first,
     ):
         yield from tell(
             law,
-            holds=[(ONE, asking, DONE), (ONE, lower, ()), (ONE, lower, ONE), (DONE, lower, DONE)],
-            broken=[(ONE, lower, DONE)],
+            holds=[
+                (ONE_ACTIVE, asking, ONE_SEALED),
+                (ONE_ACTIVE, lower, ()),
+                (ONE_ACTIVE, lower, ONE_ACTIVE),
+                (ONE_SEALED, lower, ONE_SEALED),
+            ],
+            broken=[(ONE_ACTIVE, lower, ONE_SEALED)],
         )
     yield from tell(
+        # Arguments: before, segment_id, end, after
         healing.an_orphaned_fence_is_sealed_where_it_ends,
         holds=[
-            (ONE, FIRST, Offset(3), DONE),
-            (ONE, FIRST, Offset(2), ()),
-            (ONE, FIRST, Offset(2), ONE),
+            (ONE_ACTIVE, FIRST, Offset(3), ONE_SEALED),
+            (ONE_ACTIVE, FIRST, Offset(2), ()),
+            (ONE_ACTIVE, FIRST, Offset(2), ONE_ACTIVE),
         ],
-        broken=[(ONE, FIRST, Offset(2), DONE)],
+        broken=[(ONE_ACTIVE, FIRST, Offset(2), ONE_SEALED)],
     )
 
 
 def of_copies() -> Iterator[Case]:
-    """Which copies are named, cut and removed."""
+    """Cases for the copies of a sealed segment. `LOG` is complete, and `SHORT` is not."""
+    # Arguments: segment, replicas
     law = healing.a_sealed_segment_is_led_by_a_copy_that_holds_it
     yield from tell(
         law,
@@ -187,49 +226,55 @@ def of_copies() -> Iterator[Case]:
         broken=[(CLOSED, ((A, SHORT),)), (CLOSED, ((B, LOG),))],
     )
     yield from tell(
+        # Arguments: listing, segment_id, after
         healing.a_cut_copy_ends_at_the_edge,
-        holds=[(DONE, FIRST, LOG)],
+        holds=[(ONE_SEALED, FIRST, LOG)],
         broken=[
             ((), FIRST, LOG),
-            (DONE, FIRST, replace(LOG, answered=None)),
-            (DONE, FIRST, SHORT),
+            (ONE_SEALED, FIRST, replace(LOG, answered=None)),
+            (ONE_SEALED, FIRST, SHORT),
         ],
     )
     yield from tell(
+        # Arguments: listing, segment_id, replicas, broker
         healing.a_new_replica_is_named_only_once_it_is_copied,
         holds=[
             ((), FIRST, (), A),
-            (ONE, FIRST, (), A),
-            (DONE, FIRST, (), C),
-            (DONE, FIRST, ((A, LOG),), A),
+            (ONE_ACTIVE, FIRST, (), A),
+            (ONE_SEALED, FIRST, (), C),
+            (ONE_SEALED, FIRST, ((A, LOG),), A),
         ],
-        broken=[(DONE, FIRST, ((A, SHORT),), A)],
+        broken=[(ONE_SEALED, FIRST, ((A, SHORT),), A)],
     )
 
 
 def of_read_copies() -> Iterator[Case]:
-    """What is delivered from a copy, and where the next batch goes."""
+    """Cases for deleting and reading copies, and for writing after the replicas have changed."""
     yield from tell(
+        # Arguments: listing, segment_id, broker
         healing.no_copy_goes_that_the_control_plane_names,
-        holds=[((), FIRST, A), (DONE, FIRST, C)],
-        broken=[(DONE, FIRST, A)],
+        holds=[((), FIRST, A), (ONE_SEALED, FIRST, C)],
+        broken=[(ONE_SEALED, FIRST, A)],
     )
     yield from tell(
+        # Arguments: before, after
         healing.only_sealed_segments_are_removed,
-        holds=[(DONE, ()), (ONE, ONE)],
-        broken=[(ONE, ())],
+        holds=[(ONE_SEALED, ()), (ONE_ACTIVE, ONE_ACTIVE)],
+        broken=[(ONE_ACTIVE, ())],
     )
     there, beyond = Delivered(FIRST, record(2)), Delivered(FIRST, record(3))
     nowhere = Delivered(FIRST, replace(record(2), offset=None))
     yield from tell(
+        # Arguments: listing, delivered
         healing.a_delivered_record_lies_below_the_edge,
-        holds=[((), beyond), (ONE, beyond), (DONE, there), (DONE, nowhere)],
-        broken=[(DONE, beyond)],
+        holds=[((), beyond), (ONE_ACTIVE, beyond), (ONE_SEALED, there), (ONE_SEALED, nowhere)],
+        broken=[(ONE_SEALED, beyond)],
     )
     moved = ((FIRST, replace(OPEN, replica_set=(A, C))),)
     sealed = ((FIRST, replace(CLOSED, replica_set=(A, C))),)
-    busy = replace(SEEN, head=HEAD, listing=ONE)
+    busy = replace(SEEN, head=HEAD, listing=ONE_ACTIVE)
     yield from tell(
+        # Arguments: segment_id, after
         healing.the_next_batch_goes_to_the_replicas_on_record,
         holds=[
             (FIRST, busy),

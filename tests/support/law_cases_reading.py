@@ -1,4 +1,19 @@
-"""Cases for the laws of reading and recovering, made by hand."""
+"""Examples for the invariants of reading and of recovery after a restart.
+
+`tell` takes an invariant, tuples of arguments that satisfy it (`holds`), and tuples that violate it
+(`broken`). Together they show that each condition of the invariant is needed.
+
+The range `HERE` has the segments `FIRST` and `SECOND`, on the brokers `A` and `B`. A *listing* is a
+range's segments, as pairs of an id and metadata: `OPEN` is active from offset 0, `CLOSED` is sealed
+with three records, and `NEXT` is active from offset 3.
+
+`SEEN` is an idle frontend's state for that range. Its `counter`, the next offset, is 3. It may
+cache an active segment as its `head` (`HEAD` for the first, `LATER` for the second). It *owes a
+roll* while it still has to fence a segment (stop its writes) and seal it.
+
+A consumer reads a range's ancestors first, and then the range: these are its *sources*. A cursor is
+the index of a source and an offset. A *skip* tells the consumer that some offsets are gone.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -23,7 +38,7 @@ from malachi_model.spec.vocabulary import (
 )
 from tests.support.law_cases import CHILD, CLOSED, FIRST, HERE, OPEN, SEEN, A, B, Case, record, tell
 
-ONE, SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
+ONE_ACTIVE, SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
 PAGE = Page((), Cursor(1, Offset(3)), ())
 SKIP = Skip(CHILD, HERE, Offset(1), Count(2), Origin.START, Source.ANCESTOR)
 VNODE = VnodeId("v")
@@ -31,34 +46,38 @@ UNKNOWN = replace(SEEN, is_recovered=False)
 
 
 def passage(page: Page, *passed: Passed, sources: tuple[RangeId, ...] = (HERE, CHILD)) -> Passage:
-    """A page of a range with one ancestor, asked for from the start."""
+    """Return a page that was read from the start, with the records that its cursor has passed."""
     return Passage(sources, START, Count(1), page, passed)
 
 
 def passed(offset: int, *, is_stored: bool = True, is_known: bool = True) -> Passed:
-    """A record of the ancestor."""
+    """Return a record of the ancestor that a cursor has passed, whether delivered or not."""
     return Passed(0, record(offset), is_stored=is_stored, is_in_slice=True, is_known=is_known)
 
 
 def of_pages() -> Iterator[Case]:
-    """What a page reads, and how far."""
+    """Cases for whom a frontend asks for a page, how far it reads, and when it refuses."""
     yield from tell(
+        # Arguments: reads, listing
         reading.a_page_asks_primaries_alone,
-        holds=[(((A, FIRST),), ONE)],
-        broken=[(((B, FIRST),), ONE)],
+        holds=[(((A, FIRST),), ONE_ACTIVE)],
+        broken=[(((B, FIRST),), ONE_ACTIVE)],
     )
     yield from tell(
+        # Arguments: is_failed, answer
         reading.a_failed_read_fails_the_page,
         holds=[(False, PAGE), (True, NoBrokers())],
         broken=[(True, PAGE)],
     )
     yield from tell(
+        # Arguments: seen, answer
         reading.a_range_whose_end_is_unknown_serves_no_page,
         holds=[(SEEN, PAGE), (UNKNOWN, NoBrokers())],
         broken=[(UNKNOWN, PAGE)],
     )
     full = replace(PAGE, records=(record(0),), cursor=START)
     yield from tell(
+        # Arguments: passage, seen
         reading.a_page_with_room_has_read_to_the_known_end,
         holds=[
             (passage(PAGE), replace(SEEN, listing=SEALED)),
@@ -75,6 +94,7 @@ def of_pages() -> Iterator[Case]:
         broken=[([(0, 0, 3), (0, 2, 1)],), ([(1, 0, 1), (0, 5, 1)],)],
     )
     yield from tell(
+        # Arguments: budget, answer
         reading.an_empty_budget_is_refused,
         holds=[(Count(1), PAGE), (Count(0), NoBrokers())],
         broken=[(Count(0), PAGE)],
@@ -82,41 +102,43 @@ def of_pages() -> Iterator[Case]:
 
 
 def of_skips() -> Iterator[Case]:
-    """What is told of what is gone, and what one turn adds."""
-    listed, unknown = (
+    """Cases for which offsets a skip covers. `SKIP` covers 1 and 2 of the ancestor."""
+    counted, open_ended = (
         replace(PAGE, skips=(SKIP,)),
         replace(PAGE, skips=(replace(SKIP, offsets=None),)),
     )
+    # Arguments: passage, source, offset, is_gone
     law = reading.a_skip_counts_each_offset_that_is_gone_once
     yield from tell(
         law,
         holds=[
-            (passage(listed), 0, Offset(2), True),
-            (passage(listed), 0, Offset(0), False),
-            (passage(listed), 1, Offset(2), False),
-            (passage(unknown), 0, Offset(2), True),
-            (passage(unknown), 0, Offset(0), False),
-            (passage(unknown), 1, Offset(2), False),
+            (passage(counted), 0, Offset(2), True),
+            (passage(counted), 0, Offset(0), False),
+            (passage(counted), 1, Offset(2), False),
+            (passage(open_ended), 0, Offset(2), True),
+            (passage(open_ended), 0, Offset(0), False),
+            (passage(open_ended), 1, Offset(2), False),
         ],
         broken=[
-            (passage(listed), 0, Offset(2), False),
-            (passage(listed), 0, Offset(0), True),
+            (passage(counted), 0, Offset(2), False),
+            (passage(counted), 0, Offset(0), True),
         ],
     )
 
 
 def of_turns() -> Iterator[Case]:
-    """What a page adds in one turn."""
-    listed, unknown = (
+    """Cases for one turn of the loop that fills a page, which reads from a single source."""
+    counted, open_ended = (
         replace(PAGE, skips=(SKIP,)),
         replace(PAGE, skips=(replace(SKIP, offsets=None),)),
     )
     yield from tell(
         reading.a_skip_of_unknown_length_ends_its_source,
-        holds=[(passage(unknown),), (passage(replace(listed, cursor=Cursor(0, Offset(3)))),)],
-        broken=[(passage(replace(unknown, cursor=Cursor(0, Offset(3)))),)],
+        holds=[(passage(open_ended),), (passage(replace(counted, cursor=Cursor(0, Offset(3)))),)],
+        broken=[(passage(replace(open_ended, cursor=Cursor(0, Offset(3)))),)],
     )
     yield from tell(
+        # Arguments: passage, stood, stretches, skips
         reading.a_turn_adds_only_of_its_source,
         holds=[(passage(PAGE), Cursor(0, Offset(0)), [(0, 0, 1)], [SKIP])],
         broken=[
@@ -125,6 +147,7 @@ def of_turns() -> Iterator[Case]:
         ],
     )
     yield from tell(
+        # Arguments: stood, page
         reading.a_turn_stays_in_its_source_or_begins_the_next,
         holds=[
             (Cursor(1, Offset(0)), PAGE),
@@ -135,15 +158,16 @@ def of_turns() -> Iterator[Case]:
 
 
 def of_reads() -> Iterator[Case]:
-    """What one read answers, and where a history stands."""
+    """Cases for a single read, which must return the next stored record and miss none."""
     one, two = Count(1), [passed(1), passed(2)]
-    vague = passed(3, is_known=False)
+    above_counter = passed(3, is_known=False)
+    # Arguments: offset, budget, reply, stretch
     law = reading.a_read_answers_the_next_listed_record
     yield from tell(
         law,
         holds=[
             (Offset(1), one, Records((record(1),)), two),
-            (Offset(3), one, Eof(), [*two, vague]),
+            (Offset(3), one, Eof(), [*two, above_counter]),
         ],
         broken=[
             (Offset(1), one, Records(()), two),
@@ -153,32 +177,34 @@ def of_reads() -> Iterator[Case]:
             (Offset(1), one, NoBrokers(), two),
         ],
     )
-    came, at = [record(3)], passed(3)
+    returned, stored = [record(3)], passed(3)
     yield from tell(
+        # Arguments: offset, behind, came, each
         reading.a_read_steps_over_no_stored_record,
         holds=[
-            (Offset(1), Offset(4), came, at),
-            (Offset(1), Offset(3), [], at),
-            (Offset(4), Offset(5), [], at),
+            (Offset(1), Offset(4), returned, stored),
+            (Offset(1), Offset(3), [], stored),
+            (Offset(4), Offset(5), [], stored),
             (Offset(1), Offset(5), [], passed(3, is_stored=False)),
-            (Offset(-1), None, [], at),
-            (Offset(1), None, [], vague),
+            (Offset(-1), None, [], stored),
+            (Offset(1), None, [], above_counter),
         ],
         broken=[
-            (Offset(1), Offset(4), [], at),
-            (Offset(4), Offset(5), came, at),
-            (Offset(4), Offset(3), came, at),
-            (Offset(1), Offset(4), came, passed(3, is_stored=False)),
-            (Offset(-1), None, came, at),
-            (Offset(1), None, [], at),
+            (Offset(1), Offset(4), [], stored),
+            (Offset(4), Offset(5), returned, stored),
+            (Offset(4), Offset(3), returned, stored),
+            (Offset(1), Offset(4), returned, passed(3, is_stored=False)),
+            (Offset(-1), None, returned, stored),
+            (Offset(1), None, [], stored),
         ],
     )
 
 
 def of_histories() -> Iterator[Case]:
-    """Where a history and a group go on."""
+    """Cases for paging through a range's whole history, and for resuming at a commit."""
     middle, next_one = Cursor(0, Offset(4)), HistoryPage((), Cursor(1, Offset(0)))
     yield from tell(
+        # Arguments: asked, page
         reading.a_page_of_a_history_is_further_on,
         holds=[(middle, next_one), (middle, HistoryPage((), DONE)), (DONE, HistoryPage((), DONE))],
         broken=[
@@ -193,6 +219,7 @@ def of_histories() -> Iterator[Case]:
         broken=[((),), ((next_one,),)],
     )
     yield from tell(
+        # Arguments: promised, resumed
         reading.a_group_resumes_where_it_committed,
         holds=[(None, middle), (middle, middle)],
         broken=[(middle, START)],
@@ -200,14 +227,16 @@ def of_histories() -> Iterator[Case]:
 
 
 def of_recovering() -> Iterator[Case]:
-    """What is known after a restart."""
+    """Cases for a restarted frontend, which must learn a range's end before it serves reads."""
     early, late = Viewed(Map(), frozenset(), ()), Viewed(Map(), frozenset({VNODE}), ())
     yield from tell(
+        # Arguments: before, after
         recovering.a_read_that_began_earlier_is_given_up,
         holds=[((early, late), (late,))],
         broken=[((early, late), (early, late)), ((early, late), (early,))],
     )
     yield from tell(
+        # Arguments: before, after
         recovering.a_seal_leaves_a_recovery_due,
         holds=[(SEEN, SEEN), (UNKNOWN, UNKNOWN)],
         broken=[(UNKNOWN, SEEN)],
@@ -215,29 +244,32 @@ def of_recovering() -> Iterator[Case]:
     short = replace(SEEN, counter=Offset(2), listing=SEALED)
     log = Copy(Offset(0), tuple(map(record, range(4))), None)
     yield from tell(
+        # Arguments: seen, stored
         recovering.a_recovery_learns_where_the_range_ends,
         holds=[
             (replace(short, listing=()), None),
             (replace(short, is_recovered=False), None),
             (replace(short, counter=Offset(3)), None),
-            (replace(short, listing=ONE), None),
+            (replace(short, listing=ONE_ACTIVE), None),
         ],
-        broken=[(short, None), (replace(SEEN, listing=ONE), Stored(log, log))],
+        broken=[(short, None), (replace(SEEN, listing=ONE_ACTIVE), Stored(log, log))],
     )
     yield from tell(
+        # Arguments: seen, reply
         recovering.an_unrecovered_range_is_not_read,
         holds=[(SEEN, PAGE), (UNKNOWN, MetadataUnavailable())],
         broken=[(UNKNOWN, PAGE)],
     )
-    mute = replace(SEEN, counter=None, listing=ONE)
+    without_end = replace(SEEN, counter=None, listing=ONE_ACTIVE)
     yield from tell(
+        # Arguments: seen, reply
         recovering.a_range_whose_end_was_never_learned_is_not_read,
         holds=[
-            (replace(mute, counter=Offset(0)), PAGE),
-            (replace(mute, listing=()), PAGE),
-            (mute, MetadataUnavailable()),
+            (replace(without_end, counter=Offset(0)), PAGE),
+            (replace(without_end, listing=()), PAGE),
+            (without_end, MetadataUnavailable()),
         ],
-        broken=[(mute, PAGE)],
+        broken=[(without_end, PAGE)],
     )
 
 

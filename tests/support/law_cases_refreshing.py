@@ -1,4 +1,19 @@
-"""Cases for the laws of refreshing, made by hand."""
+"""Examples for the invariants of a refresh, which updates a frontend's *view* of the metadata.
+
+`tell` takes an invariant, tuples of arguments that satisfy it (`holds`), and tuples that violate it
+(`broken`). Together they show that each condition of the invariant is needed.
+
+The range `HERE` has the segments `FIRST` and `SECOND`, on the brokers `A` and `B`. A *listing* is a
+range's segments, as pairs of an id and metadata: `OPEN` is active from offset 0, `CLOSED` is sealed
+with three records, and `NEXT` is active from offset 3.
+
+`SEEN` is an idle frontend's state for that range. Its `counter`, the next offset, is 3. It may
+cache an active segment as its `head` (`HEAD` for the first, `LATER` for the second). It *owes a
+roll* while it still has to fence a segment (stop its writes) and seal it.
+
+`Known` is all that a frontend has cached, and `Viewed` is a snapshot that it has read. Its
+*journal* holds the commands that it has sent since, which it replays on that snapshot.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -42,7 +57,7 @@ from tests.support.law_cases import (
     tell,
 )
 
-ONE, SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
+ONE_ACTIVE, SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
 VNODE = VnodeId("v")
 NOTHING = Shard(Map(), Map(), Map(), Map())
 UNKNOWN = replace(SEEN, is_recovered=False)
@@ -51,13 +66,14 @@ Committed = Map[tuple[Group, TopicName], Positions]
 
 
 def catalog(shard: Shard) -> Catalog:
-    """What is listed of the one vnode."""
+    """Return the metadata of a control plane that has a single vnode."""
     return Map({VNODE: shard})
 
 
 def of_ends() -> Iterator[Case]:
-    """What a recovery makes of an end."""
+    """Cases for a frontend's counter, active segment and owed roll after a recovery or refresh."""
     yield from tell(
+        # Arguments: before, after
         refreshing.a_recovery_only_raises,
         holds=[(SEEN, SEEN)],
         broken=[
@@ -67,6 +83,7 @@ def of_ends() -> Iterator[Case]:
     )
     never, guessing = replace(UNKNOWN, counter=None), replace(SEEN, is_guessed=True)
     yield from tell(
+        # Arguments: before, after
         refreshing.an_unknown_end_is_admitted,
         holds=[(never, never), (SEEN, SEEN)],
         broken=[(never, replace(never, is_recovered=True)), (never, UNKNOWN), (guessing, guessing)],
@@ -78,6 +95,7 @@ def of_ends() -> Iterator[Case]:
     )
     kept = replace(expired, owed=roll)
     yield from tell(
+        # Arguments: before, after
         refreshing.a_roll_is_dropped_exactly_when_it_is_superseded,
         holds=[
             (owing, expired),
@@ -91,118 +109,130 @@ def of_ends() -> Iterator[Case]:
     adopted = replace(SEEN, head=HEAD, sequence=Sequence(1))
     refused = replace(adopted, head=None)
     yield from tell(
+        # Arguments: before, after, recorded
         refreshing.a_retry_does_not_return_to_the_closed_segment,
-        holds=[(refused, adopted, ONE), (replace(refused, sequence=None), adopted, None)],
+        holds=[(refused, adopted, ONE_ACTIVE), (replace(refused, sequence=None), adopted, None)],
         broken=[(refused, adopted, None)],
     )
     yield from tell(
         refreshing.no_expired_head_survives_a_refresh,
-        holds=[(replace(SEEN, listing=()),), (replace(owing, listing=ONE),)],
+        holds=[(replace(SEEN, listing=()),), (replace(owing, listing=ONE_ACTIVE),)],
         broken=[(replace(owing, listing=()),)],
     )
 
 
 def of_views() -> Iterator[Case]:
-    """What a refresh brings into the view of one range."""
+    """Cases for the segments of one range in a refreshed view."""
     seal = SealSegment(FIRST, Count(3), ByteSize(30), Millis(0))
     register = RegisterSegment(HERE, FIRST, (A, B), Offset(0))
-    listed = replace(SEEN, listing=ONE, journal=(seal,))
+    listed = replace(SEEN, listing=ONE_ACTIVE, journal=(seal,))
+    # Arguments: read, before, after
     law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
     yield from tell(
         law,
         holds=[
-            (ONE, SEEN, listed),
+            (ONE_ACTIVE, SEEN, listed),
             ((), listed, listed),
-            (ONE, listed, replace(SEEN, listing=SEALED)),
-            (ONE, replace(SEEN, journal=(register,)), SEEN),
+            (ONE_ACTIVE, listed, replace(SEEN, listing=SEALED)),
+            (ONE_ACTIVE, replace(SEEN, journal=(register,)), SEEN),
         ],
-        broken=[(ONE, listed, listed), ((), replace(SEEN, journal=(register,)), SEEN)],
+        broken=[(ONE_ACTIVE, listed, listed), ((), replace(SEEN, journal=(register,)), SEEN)],
     )
-    view, done = replace(SEEN, listing=ONE), replace(SEEN, listing=SEALED)
+    view, sealed = replace(SEEN, listing=ONE_ACTIVE), replace(SEEN, listing=SEALED)
     moved = ((FIRST, replace(OPEN, replica_set=(B, A))),)
     yield from tell(
+        # Arguments: seen, listing
         refreshing.a_view_holds_only_what_the_control_plane_said,
         holds=[
-            (view, ONE),
+            (view, ONE_ACTIVE),
             (view, SEALED),
-            (done, SEALED),
+            (sealed, SEALED),
             (view, ((FIRST, replace(CLOSED, replica_set=(B, A))),)),
         ],
         broken=[
             (view, ()),
             (view, ((FIRST, NEXT),)),
             (view, moved),
-            (done, ((FIRST, replace(CLOSED, length=Count(4))),)),
+            (sealed, ((FIRST, replace(CLOSED, length=Count(4))),)),
         ],
     )
 
 
 def of_old_views() -> Iterator[Case]:
-    """Where a view stands that was read before."""
-    view, done = replace(SEEN, listing=ONE), replace(SEEN, listing=SEALED)
-    high = replace(done, counter=Offset(9))
+    """Cases for a stale view or counter: a refresh must not undo a seal or a registration."""
+    active, sealed = replace(SEEN, listing=ONE_ACTIVE), replace(SEEN, listing=SEALED)
+    high = replace(sealed, counter=Offset(9))
     yield from tell(
         refreshing.a_recovered_frontend_stands_at_the_edge,
         holds=[
-            (done,),
+            (sealed,),
             (replace(high, head=LATER),),
             (replace(high, listing=()),),
-            (replace(high, listing=ONE),),
+            (replace(high, listing=ONE_ACTIVE),),
             (replace(high, sequence=Sequence(2)),),
         ],
         broken=[(high,), (replace(high, sequence=Sequence(1)),)],
     )
     yield from tell(
+        # Arguments: before, after
         refreshing.a_refresh_never_takes_the_view_back,
-        holds=[(view, view), (view, done), (done, done)],
-        broken=[(done, view), (view, SEEN)],
+        holds=[(active, active), (active, sealed), (sealed, sealed)],
+        broken=[(sealed, active), (active, SEEN)],
     )
 
 
 def of_catalogs() -> Iterator[Case]:
-    """What a refresh brings into the whole view."""
+    """Cases for the topics in a refreshed view, also if a vnode has not answered."""
     full = replace(NOTHING, topics=Map({TOPIC: Topic(4)}))
     seal = SealSegment(FIRST, Count(3), ByteSize(30), Millis(0))
-    held, bare = Known(catalog(full), Map(), ()), Known(catalog(NOTHING), Map(), ())
+    with_topic, empty = Known(catalog(full), Map(), ()), Known(catalog(NOTHING), Map(), ())
     read = Viewed(catalog(NOTHING), frozenset(), ())
     unread = Viewed(catalog(NOTHING), frozenset({VNODE}), ())
     yield from tell(
+        # Arguments: before, read, after
         refreshing.a_refresh_with_nothing_to_replay_holds_what_it_read,
         holds=[
-            (held, read, bare),
-            (held, unread, held),
-            (Known(Map(), Map(), ()), unread, bare),
-            (replace(held, journal=(seal,)), read, held),
+            (with_topic, read, empty),
+            (with_topic, unread, with_topic),
+            (Known(Map(), Map(), ()), unread, empty),
+            (replace(with_topic, journal=(seal,)), read, with_topic),
         ],
-        broken=[(held, read, held), (held, unread, bare), (Known(Map(), Map(), ()), read, held)],
+        broken=[
+            (with_topic, read, with_topic),
+            (with_topic, unread, empty),
+            (Known(Map(), Map(), ()), read, with_topic),
+        ],
     )
     yield from tell(
+        # Arguments: read, after
         refreshing.a_refresh_holds_what_it_read_but_for_later_commands,
-        holds=[(read, bare), (unread, held), (replace(read, since=(seal,)), held)],
-        broken=[(read, held)],
+        holds=[(read, empty), (unread, with_topic), (replace(read, since=(seal,)), with_topic)],
+        broken=[(read, with_topic)],
     )
 
 
 def of_positions() -> Iterator[Case]:
-    """Which positions a view holds."""
+    """Cases for the committed positions of a consumer group in a view."""
     full = replace(NOTHING, topics=Map({TOPIC: Topic(4)}))
-    bare = Known(catalog(NOTHING), Map(), ())
+    empty = Known(catalog(NOTHING), Map(), ())
     kept: Committed = Map({KEY: POSITIONS})
     low: Positions = Map({HERE: Cursor(0, Offset(0))})
     back: Committed = Map({KEY: low})
-    asked = Viewed(catalog(replace(NOTHING, committed=kept)), frozenset(), ())
+    snapshot = Viewed(catalog(replace(NOTHING, committed=kept)), frozenset(), ())
     yield from tell(
+        # Arguments: read, after
         refreshing.a_refresh_moves_no_position_back,
-        holds=[(asked, Known(catalog(replace(NOTHING, committed=kept)), Map(), ()))],
+        holds=[(snapshot, Known(catalog(replace(NOTHING, committed=kept)), Map(), ()))],
         broken=[
-            (asked, bare),
-            (asked, Known(catalog(replace(NOTHING, committed=back)), Map(), ())),
+            (snapshot, empty),
+            (snapshot, Known(catalog(replace(NOTHING, committed=back)), Map(), ())),
         ],
     )
     alive: Map[RangeId, Range] = Map({HERE: Range(Position(0), Position(4), 4)})
     old = catalog(replace(NOTHING, committed=kept))
     new = replace(full, ranges=alive, committed=kept)
     yield from tell(
+        # Arguments: before, after
         refreshing.a_new_topic_has_no_positions,
         holds=[
             (catalog(new), catalog(new)),
@@ -214,47 +244,59 @@ def of_positions() -> Iterator[Case]:
 
 
 def of_commands() -> Iterator[Case]:
-    """What a command leaves in a view, in a journal and in the heads."""
+    """Cases for how an accepted or a refused command changes its sender's cached state."""
     full = catalog(replace(NOTHING, topics=Map({TOPIC: Topic(4)})))
     commit = CommitOffset(Group("g"), TOPIC, POSITIONS)
     refused = Asked(((commit, NoBrokers()),), NoBrokers(), (commit,))
-    done = Asked(((commit, Ok()),), Ok(), (commit,))
-    bare, changed = Known(catalog(NOTHING), Map(), ()), Known(full, Map(), ())
+    accepted = Asked(((commit, Ok()),), Ok(), (commit,))
+    empty, changed = Known(catalog(NOTHING), Map(), ()), Known(full, Map(), ())
     yield from tell(
+        # Arguments: before, asked, after
         refreshing.a_refused_command_leaves_the_view,
-        holds=[(bare, refused, bare), (bare, done, changed)],
-        broken=[(bare, refused, changed)],
+        holds=[(empty, refused, empty), (empty, accepted, changed)],
+        broken=[(empty, refused, changed)],
     )
     yield from tell(
+        # Arguments: request, asked
         ranges.a_request_is_answered_by_the_control_plane,
-        holds=[(commit, done), (commit, refused)],
+        holds=[(commit, accepted), (commit, refused)],
         broken=[
             (commit, Asked((), Ok())),
             (commit, replace(refused, reply=Ok())),
-            (commit, replace(done, heard=done.heard * 2)),
-            (replace(commit, group=Group("h")), done),
+            (commit, replace(accepted, heard=accepted.heard * 2)),
+            (replace(commit, group=Group("h")), accepted),
         ],
     )
     alive = replace(NOTHING, ranges=Map({HERE: Range(Position(0), Position(4), 4)}))
     stands, other = Map({KEY: POSITIONS}), Map({KEY: Map({HERE: Cursor(0, Offset(0))})})
     yield from tell(
+        # Arguments: asked, after
         ranges.a_commit_that_is_answered_stands,
-        holds=[(done, catalog(replace(alive, committed=stands))), (refused, catalog(alive))],
-        broken=[(done, catalog(alive)), (done, catalog(replace(alive, committed=other)))],
+        holds=[(accepted, catalog(replace(alive, committed=stands))), (refused, catalog(alive))],
+        broken=[(accepted, catalog(alive)), (accepted, catalog(replace(alive, committed=other)))],
     )
     here: Map[RangeId, Head] = Map({HERE: HEAD})
     moved: Map[RangeId, Head] = Map({HERE: replace(HEAD, replica_set=(B, A))})
-    before, after = replace(bare, heads=here), replace(bare, heads=moved)
+    before, after = replace(empty, heads=here), replace(empty, heads=moved)
     yield from tell(
+        # Arguments: before, asked, after
         refreshing.a_command_that_did_not_take_moves_no_head,
-        holds=[(before, refused, before), (before, done, after)],
+        holds=[(before, refused, before), (before, accepted, after)],
         broken=[(before, refused, after)],
     )
-    none = replace(bare, journal=None)
+    no_journal = replace(empty, journal=None)
     yield from tell(
+        # Arguments: before, asked, after
         refreshing.the_journal_takes_what_changed_the_view,
-        holds=[(none, done, none), (bare, done, replace(bare, journal=(commit,)))],
-        broken=[(none, done, bare), (bare, done, none), (bare, done, bare)],
+        holds=[
+            (no_journal, accepted, no_journal),
+            (empty, accepted, replace(empty, journal=(commit,))),
+        ],
+        broken=[
+            (no_journal, accepted, empty),
+            (empty, accepted, no_journal),
+            (empty, accepted, empty),
+        ],
     )
 
 

@@ -1,4 +1,18 @@
-"""Cases for the laws of producing and rolling, made by hand."""
+"""Examples for the invariants of producing and of rolling over to a new segment.
+
+`tell` takes an invariant, tuples of arguments that satisfy it (`holds`), and tuples that violate it
+(`broken`). Together they show that each condition of the invariant is needed.
+
+The range `HERE` has the segments `FIRST` and `SECOND`, on the brokers `A` and `B`. A *listing* is a
+range's segments, as pairs of an id and metadata: `OPEN` is active from offset 0, `CLOSED` is sealed
+with three records, and `NEXT` is active from offset 3.
+
+`SEEN` is an idle frontend's state for that range. Its `counter`, the next offset, is 3. It may
+cache an active segment as its `head` (`HEAD` for the first, `LATER` for the second). It *owes a
+roll* while it still has to fence a segment (stop its writes) and seal it.
+
+`HEARD` and `REFUSED` are a primary's replies to a batch, and `CLOSING` is its reply to a fence.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -33,46 +47,50 @@ from tests.support.law_cases import (
     tell,
 )
 
-ONE, DONE = ((FIRST, OPEN),), ((FIRST, CLOSED),)
+ONE_ACTIVE, ONE_SEALED = ((FIRST, OPEN),), ((FIRST, CLOSED),)
 LOG = Copy(Offset(0), (record(0), record(1), record(2)), (Offset(3), ByteSize(30)))
-OPENED = replace(LOG, answered=None)
+UNFENCED = replace(LOG, answered=None)
 CLOSING = Closing(FIRST, Offset(0), Offset(3), ByteSize(30))
 HEARD = Heard(FIRST, (record(3), record(4)), Appended(Offset(4)))
 REFUSED = replace(HEARD, reply=Sealed(Offset(3)))
 WINDOW = Millis(5)
 LATE = Millis(12)
-BUSY = replace(SEEN, head=HEAD, listing=ONE)
-TOLD = Acknowledged(FIRST, Offset(1), Offset(2), LOG.records[1:])
+WRITING = replace(SEEN, head=HEAD, listing=ONE_ACTIVE)
+ACKNOWLEDGED = Acknowledged(FIRST, Offset(1), Offset(2), LOG.records[1:])
 
 
 def of_counters() -> Iterator[Case]:
-    """How plans and answers move a counter."""
+    """Cases for how the counter moves when a batch is planned, and when its primary replies."""
     three = Count(3)
-    up = replace(BUSY, counter=Offset(6))
+    up = replace(WRITING, counter=Offset(6))
     high = replace(SEEN, head=replace(LATER, start_offset=Offset(9)), counter=Offset(12))
     yield from tell(
+        # Arguments: before, count, after
         producing.a_plan_raises_the_counter_by_its_batch,
         holds=[
-            (BUSY, three, up),
+            (WRITING, three, up),
             (SEEN, three, high),
             (SEEN, three, replace(SEEN, counter=Offset(6))),
-            (BUSY, three, replace(high, counter=Offset(6))),
+            (WRITING, three, replace(high, counter=Offset(6))),
         ],
-        broken=[(BUSY, three, BUSY)],
+        broken=[(WRITING, three, WRITING)],
     )
-    raised = replace(BUSY, counter=Offset(5))
+    raised = replace(WRITING, counter=Offset(5))
     yield from tell(
+        # Arguments: before, heard, after
         producing.an_answer_only_raises_the_counter,
-        holds=[(BUSY, HEARD, raised), (BUSY, REFUSED, BUSY), (SEEN, HEARD, SEEN)],
-        broken=[(BUSY, HEARD, BUSY)],
+        holds=[(WRITING, HEARD, raised), (WRITING, REFUSED, WRITING), (SEEN, HEARD, SEEN)],
+        broken=[(WRITING, HEARD, WRITING)],
     )
     yield from tell(
+        # Arguments: before, heard, after
         producing.an_answer_for_another_segment_changes_nothing,
-        holds=[(SEEN, HEARD, SEEN), (BUSY, HEARD, raised), (SEEN, REFUSED, BUSY)],
+        holds=[(SEEN, HEARD, SEEN), (WRITING, HEARD, raised), (SEEN, REFUSED, WRITING)],
         broken=[(SEEN, HEARD, raised)],
     )
-    waiting = replace(BUSY, is_recovered=False)
+    waiting = replace(WRITING, is_recovered=False)
     yield from tell(
+        # Arguments: before, heard, after
         producing.an_adopted_answer_ends_the_wait,
         holds=[
             (waiting, HEARD, raised),
@@ -84,26 +102,30 @@ def of_counters() -> Iterator[Case]:
 
 
 def of_batches() -> Iterator[Case]:
-    """What was acknowledged, and where."""
+    """Cases for the offsets and the range in which an acknowledged batch may lie."""
     yield from tell(
+        # Arguments: listing, batch
         producing.acknowledged_records_lie_below_the_edge,
-        holds=[(ONE, TOLD), (DONE, TOLD)],
-        broken=[((), TOLD), (DONE, replace(TOLD, last=Offset(3)))],
+        holds=[(ONE_ACTIVE, ACKNOWLEDGED), (ONE_SEALED, ACKNOWLEDGED)],
+        broken=[((), ACKNOWLEDGED), (ONE_SEALED, replace(ACKNOWLEDGED, last=Offset(3)))],
     )
-    after = replace(TOLD, first=Offset(3), last=Offset(3))
+    after = replace(ACKNOWLEDGED, first=Offset(3), last=Offset(3))
     yield from tell(
+        # Arguments: one, other
         producing.no_two_acknowledged_records_share_an_offset,
-        holds=[(TOLD, after), (after, TOLD)],
-        broken=[(TOLD, replace(after, first=Offset(2)))],
+        holds=[(ACKNOWLEDGED, after), (after, ACKNOWLEDGED)],
+        broken=[(ACKNOWLEDGED, replace(after, first=Offset(2)))],
     )
     block = Range(Position(1), Position(3), 4)
     retired = replace(block, state=State.SEALED)
     yield from tell(
+        # Arguments: block, heard
         producing.a_retired_range_takes_no_record,
         holds=[(block, HEARD), (retired, REFUSED)],
         broken=[(retired, HEARD)],
     )
     yield from tell(
+        # Arguments: position, block
         producing.a_record_lies_in_the_range_that_owns_its_key,
         holds=[(Position(1), block)],
         broken=[(Position(1), None), (Position(0), block), (Position(3), block)],
@@ -111,34 +133,39 @@ def of_batches() -> Iterator[Case]:
 
 
 def of_fences() -> Iterator[Case]:
-    """What fencing leaves, and what it answers."""
+    """Cases for a fence: it freezes a copy, and its reply gives the length for the seal."""
     yield from tell(
+        # Arguments: before, after
         rolling.a_fenced_copy_never_changes,
-        holds=[(LOG, LOG), (OPENED, LOG)],
-        broken=[(LOG, OPENED)],
+        holds=[(LOG, LOG), (UNFENCED, LOG)],
+        broken=[(LOG, UNFENCED)],
     )
     yield from tell(
+        # Arguments: closing, after
         rolling.a_fence_answers_where_the_log_ends,
         holds=[(CLOSING, LOG)],
-        broken=[(CLOSING, OPENED), (replace(CLOSING, end=Offset(2)), LOG)],
+        broken=[(CLOSING, UNFENCED), (replace(CLOSING, end=Offset(2)), LOG)],
     )
     yield from tell(
+        # Arguments: before, closing
         rolling.a_fence_of_a_closed_log_answers_as_the_first,
-        holds=[(None, CLOSING), (OPENED, CLOSING), (LOG, CLOSING)],
+        holds=[(None, CLOSING), (UNFENCED, CLOSING), (LOG, CLOSING)],
         broken=[(LOG, replace(CLOSING, byte_size=ByteSize(9)))],
     )
     yield from tell(
+        # Arguments: listing, segment_id, stored
         rolling.a_sealed_length_is_what_closing_answered,
-        holds=[((), FIRST, None), (ONE, FIRST, None), (DONE, FIRST, (OPENED, LOG))],
+        holds=[((), FIRST, None), (ONE_ACTIVE, FIRST, None), (ONE_SEALED, FIRST, (UNFENCED, LOG))],
         broken=[
-            (DONE, FIRST, None),
-            (DONE, FIRST, (OPENED,)),
-            (DONE, FIRST, (replace(LOG, records=()),)),
+            (ONE_SEALED, FIRST, None),
+            (ONE_SEALED, FIRST, (UNFENCED,)),
+            (ONE_SEALED, FIRST, (replace(LOG, records=()),)),
         ],
     )
     owing = replace(SEEN, owed=ROLL)
     marked = replace(SEEN, owed=replace(ROLL, fence_sent_at=NOW))
     yield from tell(
+        # Arguments: before, now, retry_after
         rolling.a_fence_is_sent_at_once_and_again_only_past_the_window,
         holds=[(owing, NOW, WINDOW), (marked, LATE, WINDOW)],
         broken=[(SEEN, NOW, WINDOW), (marked, NOW, WINDOW)],
@@ -146,10 +173,11 @@ def of_fences() -> Iterator[Case]:
 
 
 def of_windows() -> Iterator[Case]:
-    """When a fence is sent, due and awaited."""
+    """Cases for retrying a fence. One that was sent at `NOW` has timed out at `LATE`."""
     owing = replace(SEEN, owed=ROLL)
     marked = replace(SEEN, owed=replace(ROLL, fence_sent_at=NOW))
     yield from tell(
+        # Arguments: seen, due, now, retry_after
         rolling.an_owed_roll_is_due_again_past_its_window,
         holds=[
             (SEEN, False, NOW, WINDOW),
@@ -161,6 +189,7 @@ def of_windows() -> Iterator[Case]:
     )
     awaiting = replace(SEEN, awaited=Fencing(FIRST, NOW))
     yield from tell(
+        # Arguments: seen, is_awaited, now, window
         rolling.a_fence_is_awaited_only_inside_its_window,
         holds=[
             (SEEN, False, NOW, WINDOW),
@@ -170,6 +199,7 @@ def of_windows() -> Iterator[Case]:
         broken=[(SEEN, True, NOW, WINDOW)],
     )
     yield from tell(
+        # Arguments: before, segment_id, after
         rolling.a_failed_fence_stays_owed_and_is_awaited_no_longer,
         holds=[(SEEN, FIRST, SEEN), (awaiting, FIRST, SEEN), (awaiting, SECOND, awaiting)],
         broken=[(awaiting, FIRST, awaiting), (awaiting, SECOND, SEEN)],
@@ -177,88 +207,102 @@ def of_windows() -> Iterator[Case]:
 
 
 def of_rolls() -> Iterator[Case]:
-    """What a range owes."""
-    owing = replace(BUSY, owed=ROLL)
+    """Cases for a frontend that owes a roll, and has not yet sealed the segment."""
+    owing = replace(WRITING, owed=ROLL)
     yield from tell(
+        # Arguments: before, after
         rolling.a_range_stays_writable_while_it_owes_a_roll,
-        holds=[(SEEN, BUSY), (BUSY, BUSY)],
-        broken=[(SEEN, SEEN), (BUSY, replace(BUSY, head=LATER))],
+        holds=[(SEEN, WRITING), (WRITING, WRITING)],
+        broken=[(SEEN, SEEN), (WRITING, replace(WRITING, head=LATER))],
     )
     yield from tell(
+        # Arguments: before, after
         rolling.an_owed_roll_is_kept,
-        holds=[(BUSY, owing), (owing, owing)],
-        broken=[(owing, BUSY)],
+        holds=[(WRITING, owing), (owing, owing)],
+        broken=[(owing, WRITING)],
     )
     yield from tell(
+        # Arguments: segment_id, after
         rolling.the_sequence_passes_a_rolled_segment,
         holds=[(FIRST, replace(SEEN, sequence=Sequence(1)))],
         broken=[(FIRST, SEEN), (FIRST, replace(SEEN, sequence=Sequence(0)))],
     )
     bare = ((FIRST, replace(OPEN, replica_set=())),)
     yield from tell(
+        # Arguments: seen, roll
         rolling.the_head_to_fence_is_the_listed_one,
-        holds=[(SEEN, None), (replace(SEEN, listing=bare), None), (BUSY, ROLL)],
-        broken=[(BUSY, None), (BUSY, replace(ROLL, segment_id=SECOND))],
+        holds=[(SEEN, None), (replace(SEEN, listing=bare), None), (WRITING, ROLL)],
+        broken=[(WRITING, None), (WRITING, replace(ROLL, segment_id=SECOND))],
     )
-    moved, done = replace(BUSY, counter=Offset(9)), replace(BUSY, listing=DONE)
+    moved, done = replace(WRITING, counter=Offset(9)), replace(WRITING, listing=ONE_SEALED)
     yield from tell(
+        # Arguments: before, after
         rolling.a_refresh_moves_the_counter_only_behind_a_sealed_head,
-        holds=[(BUSY, BUSY), (BUSY, replace(done, counter=Offset(9))), (SEEN, SEEN)],
-        broken=[(BUSY, moved), (BUSY, replace(moved, listing=())), (SEEN, moved)],
+        holds=[(WRITING, WRITING), (WRITING, replace(done, counter=Offset(9))), (SEEN, SEEN)],
+        broken=[(WRITING, moved), (WRITING, replace(moved, listing=())), (SEEN, moved)],
     )
 
 
 def of_seals() -> Iterator[Case]:
-    """What is recorded of an answer."""
-    done = replace(SEEN, listing=DONE)
-    away = replace(done, counter=Offset(9))
+    """Cases for a frontend's state after it has recorded the reply to a fence as a seal."""
+    sealed = replace(SEEN, listing=ONE_SEALED)
+    counter_ahead = replace(sealed, counter=Offset(9))
     yield from tell(
+        # Arguments: before, closing, after
         rolling.a_recorded_seal_sets_the_counter_to_the_edge,
         holds=[
-            (BUSY, CLOSING, done),
-            (BUSY, CLOSING, replace(BUSY, counter=Offset(9))),
+            (WRITING, CLOSING, sealed),
+            (WRITING, CLOSING, replace(WRITING, counter=Offset(9))),
             (SEEN, CLOSING, replace(SEEN, counter=Offset(9))),
-            (done, CLOSING, away),
+            (sealed, CLOSING, counter_ahead),
         ],
-        broken=[(BUSY, CLOSING, away)],
+        broken=[(WRITING, CLOSING, counter_ahead)],
     )
-    later = replace(BUSY, head=replace(HEAD, id=FIRST._replace(seq=Sequence(9))), counter=Offset(9))
+    later = replace(
+        WRITING, head=replace(HEAD, id=FIRST._replace(seq=Sequence(9))), counter=Offset(9)
+    )
     yield from tell(
+        # Arguments: before, closing, after
         rolling.a_seal_behind_a_later_head_lowers_no_counter,
         holds=[
             (later, CLOSING, later),
-            (BUSY, CLOSING, replace(BUSY, counter=Offset(0))),
-            (replace(later, head=None), CLOSING, BUSY),
+            (WRITING, CLOSING, replace(WRITING, counter=Offset(0))),
+            (replace(later, head=None), CLOSING, WRITING),
         ],
         broken=[(later, CLOSING, replace(later, counter=Offset(2)))],
     )
     yield from tell(
+        # Arguments: before, closing, recorded
         rolling.an_answer_is_recorded_unless_the_view_says_sealed,
-        holds=[(done, CLOSING, None), (BUSY, CLOSING, ()), (BUSY, CLOSING, DONE)],
-        broken=[(BUSY, CLOSING, None), (BUSY, CLOSING, ONE)],
+        holds=[(sealed, CLOSING, None), (WRITING, CLOSING, ()), (WRITING, CLOSING, ONE_SEALED)],
+        broken=[(WRITING, CLOSING, None), (WRITING, CLOSING, ONE_ACTIVE)],
     )
     yield from tell(
+        # Arguments: closing, after
         rolling.the_sequence_passes_a_sealed_segment,
-        holds=[(CLOSING, replace(done, sequence=1)), (CLOSING, replace(BUSY, sequence=None))],
-        broken=[(CLOSING, replace(done, sequence=each)) for each in (None, 0)],
+        holds=[(CLOSING, replace(sealed, sequence=1)), (CLOSING, replace(WRITING, sequence=None))],
+        broken=[(CLOSING, replace(sealed, sequence=each)) for each in (None, 0)],
     )
     yield from tell(
+        # Arguments: before, closing, after
         rolling.an_answer_for_a_sealed_segment_only_clears,
-        holds=[(replace(done, owed=ROLL), CLOSING, done), (BUSY, CLOSING, done)],
-        broken=[(done, CLOSING, away)],
+        holds=[(replace(sealed, owed=ROLL), CLOSING, sealed), (WRITING, CLOSING, sealed)],
+        broken=[(sealed, CLOSING, counter_ahead)],
     )
 
 
 def of_refusals() -> Iterator[Case]:
-    """Whom a refusal closes, and what it leaves."""
-    after = replace(BUSY, head=None)
+    """Cases for a frontend's state after a fenced primary has refused its batch."""
+    after = replace(WRITING, head=None)
     yield from tell(
+        # Arguments: before, heard, after
         rolling.a_refusal_sets_the_counter_to_the_end_it_names,
-        holds=[(BUSY, REFUSED, after), (SEEN, REFUSED, SEEN), (BUSY, HEARD, BUSY)],
-        broken=[(BUSY, REFUSED, replace(after, counter=Offset(9))), (BUSY, REFUSED, BUSY)],
+        holds=[(WRITING, REFUSED, after), (SEEN, REFUSED, SEEN), (WRITING, HEARD, WRITING)],
+        broken=[(WRITING, REFUSED, replace(after, counter=Offset(9))), (WRITING, REFUSED, WRITING)],
     )
     ahead = replace(SEEN, head=LATER, owed=ROLL, counter=Offset(9))
     yield from tell(
+        # Arguments: before, heard, after
         rolling.a_refusal_sets_the_counter_to_the_end_it_names,
         holds=[
             (ahead, REFUSED, replace(ahead, owed=None)),
@@ -268,13 +312,15 @@ def of_refusals() -> Iterator[Case]:
         broken=[(ahead, REFUSED, replace(after, head=LATER))],
     )
     yield from tell(
+        # Arguments: before, heard, after
         rolling.a_refusal_for_another_segment_changes_nothing,
-        holds=[(SEEN, REFUSED, SEEN), (BUSY, REFUSED, after), (SEEN, HEARD, BUSY)],
-        broken=[(SEEN, REFUSED, BUSY)],
+        holds=[(SEEN, REFUSED, SEEN), (WRITING, REFUSED, after), (SEEN, HEARD, WRITING)],
+        broken=[(SEEN, REFUSED, WRITING)],
     )
     other = replace(SEEN, head=LATER, owed=replace(ROLL, segment_id=SECOND))
     named = replace(SEEN, head=HEAD, owed=ROLL)
     yield from tell(
+        # Arguments: before, heard, after
         rolling.a_refusal_drops_only_what_it_names,
         holds=[
             (other, REFUSED, other),
@@ -290,24 +336,25 @@ def of_refusals() -> Iterator[Case]:
 
 
 def of_waits() -> Iterator[Case]:
-    """When a refused batch is held."""
+    """Cases for whether a frontend holds a refused batch for a retry, or fails it."""
+    # Arguments: before, heard, now, window
     law = producing.a_refused_batch_is_held_once_behind_an_own_fence
-    awaiting = replace(BUSY, awaited=Fencing(FIRST, NOW))
-    elsewhere = replace(BUSY, awaited=Fencing(SECOND, NOW), listing=((SECOND, NEXT),))
+    awaiting = replace(WRITING, awaited=Fencing(FIRST, NOW))
+    elsewhere = replace(WRITING, awaited=Fencing(SECOND, NOW), listing=((SECOND, NEXT),))
 
-    def shown(before: object, heard: object, now: Millis, *, again: bool, held: bool) -> Case:
+    def case_of(before: object, heard: object, now: Millis, *, again: bool, held: bool) -> Case:
         given = {"is_again": again, "is_held": held}
         return Case(law, (before, heard, now, WINDOW), "", given)
 
-    yield shown(awaiting, REFUSED, NOW, again=False, held=True)
-    yield shown(awaiting, REFUSED, LATE, again=False, held=False)
-    yield shown(awaiting, REFUSED, NOW, again=True, held=False)
-    yield shown(awaiting, HEARD, NOW, again=False, held=False)
-    yield shown(elsewhere, REFUSED, NOW, again=False, held=False)
-    yield shown(BUSY, REFUSED, NOW, again=False, held=False)
-    yield shown(SEEN, REFUSED, NOW, again=False, held=False)
-    yield shown(replace(BUSY, listing=DONE), REFUSED, NOW, again=False, held=True)
-    never = shown(awaiting, REFUSED, NOW, again=False, held=False)
+    yield case_of(awaiting, REFUSED, NOW, again=False, held=True)
+    yield case_of(awaiting, REFUSED, LATE, again=False, held=False)
+    yield case_of(awaiting, REFUSED, NOW, again=True, held=False)
+    yield case_of(awaiting, HEARD, NOW, again=False, held=False)
+    yield case_of(elsewhere, REFUSED, NOW, again=False, held=False)
+    yield case_of(WRITING, REFUSED, NOW, again=False, held=False)
+    yield case_of(SEEN, REFUSED, NOW, again=False, held=False)
+    yield case_of(replace(WRITING, listing=ONE_SEALED), REFUSED, NOW, again=False, held=True)
+    never = case_of(awaiting, REFUSED, NOW, again=False, held=False)
     yield replace(never, broken="not held")
 
 

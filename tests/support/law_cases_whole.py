@@ -1,4 +1,4 @@
-"""All cases for the laws that were made by hand, of all chapters."""
+"""Collects the examples for all invariants of Malachi's protocol in one tuple."""
 
 from tests.support import (
     law_cases,

@@ -1,4 +1,9 @@
-"""Servers on the loopback for tests of `conform live`, and the recorded frames of Malachi."""
+"""Servers and clients on the loopback, for the tests of `conform live`.
+
+That command tests a running cluster over Malachi's wire protocol. Here the cluster is our own demo.
+Most tests run it in simulated time (`demo`), so that the machine's load cannot change a result. A
+*generation*, such as G1, is a version of the wire protocol.
+"""
 
 import asyncio
 import gzip
@@ -20,7 +25,7 @@ QUICK = ("--seconds", "0.4", "--rate", "400")
 
 
 def recorded(name):
-    """The lines of a file of frames, without the first."""
+    """Return the frames of Malachi that a data file holds, without its header line."""
     return list(
         map(json.loads, gzip.decompress((WIRE / f"{name}.jsonl.gz").read_bytes()).splitlines())
     )[1:]
@@ -34,6 +39,7 @@ def beside(manager):
     thread.start()
 
     async def leave():
+        """Exit the context, and cancel the tasks that it has left running."""
         try:
             await manager.__aexit__(None, None, None)
         finally:
@@ -66,43 +72,45 @@ def simulated(manager):
             asyncio.run(stack.aclose())
 
 
-def _started(generation, wanted):
+def _started(generation, settings):
+    """Return the asynchronous context in which a demo cluster with these settings runs."""
     return servers.running_demo(
-        servers.DemoSettings(generation, **{"login": ("app", SECRET), **wanted})
+        servers.DemoSettings(generation, **{"login": ("app", SECRET), **settings})
     )
 
 
-def listening(generation="G1", **wanted):
+def listening(generation="G1", **settings):
     """A demo cluster that lets in `app` with SECRET, in real time and over TCP."""
-    return beside(_started(generation, wanted))
+    return beside(_started(generation, settings))
 
 
-def demo(generation="G1", **wanted):
-    """The same in simulated time."""
-    return simulated(_started(generation, wanted))
+def demo(generation="G1", **settings):
+    """A demo cluster that lets in `app` with SECRET, in simulated time."""
+    return simulated(_started(generation, settings))
 
 
 @asynccontextmanager
 async def _answering(answer):
-    heard = []
+    """Serve each connection by reading once, calling `answer(writer)`, and hanging up."""
+    received = []
 
     async def serve(reader, writer):
         try:
             with suppress(OSError):
-                heard.append(await reader.read(4096))
+                received.append(await reader.read(4096))
                 await answer(writer)
         finally:
             writer.close()
 
     server = await asyncio.start_server(serve, servers.HOST, 0)
     try:
-        yield f"{servers.HOST}:{server.sockets[0].getsockname()[1]}", heard
+        yield f"{servers.HOST}:{server.sockets[0].getsockname()[1]}", received
     finally:
         server.close()
 
 
 def answering(answer):
-    """A server that lets a function answer the first bytes; its address, and what it has heard."""
+    """A server that replies with `answer(writer)`. Yields its address and the bytes it received."""
     return simulated(_answering(answer))
 
 
@@ -135,7 +143,7 @@ class Wire:
         self.write = self._writer.write
 
     def close(self):
-        """Close it."""
+        """Close the connection."""
         self._writer.close()
         self._wait(self._writer.wait_closed())
 
@@ -144,13 +152,14 @@ class Wire:
         return self._wait(asyncio.wait_for(self._frame(), 60))
 
     async def _frame(self):
+        """Read a length of four bytes and that many more, and return both."""
         with suppress(asyncio.IncompleteReadError):
-            head = await self._reader.readexactly(4)
-            return head + await self._reader.readexactly(int.from_bytes(head))
+            length = await self._reader.readexactly(4)
+            return length + await self._reader.readexactly(int.from_bytes(length))
         return b""
 
     def send(self, key, **fields):
-        """Send a request."""
+        """Send a request with this API key. Its correlation id is the key plus 100."""
         self.write(frames.request_frame(key, key + 100, fields))
 
     def next(self, layout=frames.PUSH):

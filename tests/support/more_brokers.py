@@ -3,8 +3,12 @@
 The fifteen are model-written, after `cluster` and `judge` were finished and without reading their
 code: a held-out set. Do not tune them to what is found.
 
-A mistake takes the right call, a frontend, the arguments by their names in protocol 1, and the
-effects. It answers the new frontend and the reply.
+Each mistake wraps one call of Malachi's frontend. It gets the correct `call`, the frontend's state,
+the arguments by name, and the `effects` through which it reaches the control plane and the stores.
+It returns the new state and the reply. A `Forwarder` intercepts some of the effects.
+
+A frontend's *counter* (`offsets`) is the next offset of a range, and its *head* is the active
+segment that it has cached. It *owes a roll* while it still has to fence and seal a segment.
 """
 
 from dataclasses import replace
@@ -20,6 +24,7 @@ from malachi_model.spec.vocabulary import Cursor, Page
 
 
 def broker(name, mistake, *calls):
+    """Return a frontend that runs `mistake` in place of each of these calls."""
     title = mistake.__name__.upper().replace("_", "-")
     return broker_with_bug(
         name, title, calls, lambda call: partial(mistake, call), sentence=mistake.__doc__
@@ -27,6 +32,7 @@ def broker(name, mistake, *calls):
 
 
 def with_options(call, front, args, effects, **options):
+    """Make the correct call with some of the frontend's options changed, and then restore them."""
     after, reply = call(replace(front, options=replace(front.options, **options)), args, effects)
     return replace(after, options=front.options), reply
 

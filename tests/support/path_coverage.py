@@ -1,4 +1,9 @@
-"""Whether paths are for all integers, and for none twice."""
+"""Checks that symbolic execution splits the inputs of a function without a gap or an overlap.
+
+Each path through the function has a condition, which is a conjunction of comparisons (atoms). For
+example, `x < 0` and `x > 0` leave the gap `x = 0`, about which a proof would say nothing. The
+*domain* is what is assumed of all inputs.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import combinations
@@ -10,18 +15,20 @@ from testbed.scenes.scene_cases import domain_of
 
 
 def outside(domain: Iterable[Atom], conditions: Sequence[Clause]) -> Values | None:
-    """Integers of a domain for which none of these conditions holds; none where all are covered."""
+    """Return values in the domain that satisfy none of these conditions, or None."""
+    # An empty conjunction is true for all values.
     if () in conditions:
         return None
     solver = Solver()
     solver.push(tuple(domain))
     for clause in conditions:
+        # Require that at least one atom of this condition is false.
         solver.push(*((atom.negated,) for atom in clause))
     return solver.satisfying_values()
 
 
 def shared(domain: Iterable[Atom], conditions: Sequence[Clause]) -> tuple[int, int] | None:
-    """Two of these conditions that some integers of a domain fulfil both; none where none are."""
+    """Return the indexes of two conditions that the same values in the domain satisfy, or None."""
     pairs = [
         pair for pair in combinations(range(len(conditions)), 2) if _may_meet(conditions, pair)
     ]
@@ -36,18 +43,18 @@ def shared(domain: Iterable[Atom], conditions: Sequence[Clause]) -> tuple[int, i
 
 
 def _may_meet(conditions: Sequence[Clause], pair: tuple[int, int]) -> bool:
-    """Whether no condition of the one is the opposite of one of the other."""
+    """Return False if two conditions have opposite atoms, which saves a call of the solver."""
     one, other = (set(conditions[each]) for each in pair)
     return not any(atom.negated in other for atom in one)
 
 
 def uncovered(paths: Iterable[CodePath[object]]) -> Mapping[str, int] | None:
-    """Integers that none of these paths is for; none where they are for all of the domain."""
-    some = tuple(paths)
-    return outside(domain_of(some), [path.condition for path in some])
+    """Return inputs that take none of these paths, or None."""
+    all_paths = tuple(paths)
+    return outside(domain_of(all_paths), [path.condition for path in all_paths])
 
 
 def overlapping(paths: Iterable[CodePath[object]]) -> tuple[int, int] | None:
-    """Two of these paths that are for the same integers; none where none are."""
-    some = tuple(paths)
-    return shared(domain_of(some), [path.condition for path in some])
+    """Return the indexes of two paths that the same inputs take, or None."""
+    all_paths = tuple(paths)
+    return shared(domain_of(all_paths), [path.condition for path in all_paths])

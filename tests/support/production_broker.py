@@ -1,6 +1,8 @@
-"""A broker that behaves as one in production does: free where it may be, and with its real faults.
+"""A frontend that differs from the reference in the ways that Malachi's own does.
 
-It is the reference with other reads, a mended heal, and the mistakes that were seen there.
+Some differences are allowed, such as reading more records than needed, and others are Malachi's
+known bugs. The conformance tests have to tell the two apart. Each function here wraps or replaces
+one operation of the reference.
 """
 
 from dataclasses import replace
@@ -26,9 +28,9 @@ HISTORY = 1000
 
 
 class Careful(Forwarder):
-    """Asks for a whole page, or for all that is known to be there, and cuts it afterwards.
+    """Reads a whole page from a store, and then drops the records that were not wanted.
 
-    An end below what is known to be stored is believed only once every replica has answered it.
+    If a replica returns nothing although records are known to exist, it asks the next replica.
     """
 
     def __init__(self, front: Frontend, effects: Effects, page: int) -> None:
@@ -39,16 +41,16 @@ class Careful(Forwarder):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Read from a log."""
+        """Read from `broker`, and then from the other replicas if its copy is too short."""
         segment = metadata_of(self._front.view, segment_id.range_id.topic).segments[segment_id]
-        known = self._front.offsets.get(segment_id.range_id, 0) - offset
-        asked = self._page
+        known_records = self._front.offsets.get(segment_id.range_id, 0) - offset
+        count = self._page
         if segment.state is State.SEALED:
-            asked = min(asked, segment.start_offset + (segment.length or 0) - offset)
-        others = [one for one in segment.replica_set if one != broker]
-        for one in (broker, *others):
-            answer = self.effects.read(one, segment_id, offset, Count(asked))
-            if asked == 0 or known <= 0 or answer not in (Eof(), Records(())):
+            count = min(count, segment.start_offset + (segment.length or 0) - offset)
+        others = [replica for replica in segment.replica_set if replica != broker]
+        for replica in (broker, *others):
+            answer = self.effects.read(replica, segment_id, offset, Count(count))
+            if count == 0 or known_records <= 0 or answer not in (Eof(), Records(())):
                 break
         if isinstance(answer, Records):
             return Records(answer.records[:max_records])
@@ -56,7 +58,7 @@ class Careful(Forwarder):
 
 
 def careful(call: Run) -> Run:
-    """The call with such reads."""
+    """Return an operation that does its reads through `Careful`."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         return call(front, args, Careful(front, effects, args.get("max", HISTORY)))
@@ -65,7 +67,7 @@ def careful(call: Run) -> Run:
 
 
 def nothing_asked_for(call: Run) -> Run:
-    """Ask a store for no records where none are wanted, and answer what comes."""
+    """Return a read that passes a request for 0 records on to the store, instead of refusing it."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         if args["max"] > 0:
@@ -76,22 +78,22 @@ def nothing_asked_for(call: Run) -> Run:
 
 
 def healed(op: str) -> Run:
-    """A heal whose refused moves leave the head where it was."""
+    """Return a heal that changes the cached replicas only if the control plane accepts the move."""
     return operation_with(op, head_moved_by_what_took).run
 
 
 def gone_segment_stays_owed(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Answer a fence by the view alone: what is gone and still active there stays owed."""
-    given = [args[name] for name in OPERATIONS["record_fence"].arguments]
+    """Record a fence's reply, but keep retrying if a deleted segment is still cached as active."""
+    arguments = [args[name] for name in OPERATIONS["record_fence"].arguments]
     roll = args["roll"]
     segment = metadata_of(front.view, roll.range_id.topic).segments.get(roll.segment_id)
     is_active = segment is not None and segment.state is State.ACTIVE
     call = rolling.record_seal if is_active else rolling.record_fence
-    return call(front, *given, effects.command)
+    return call(front, *arguments, effects.command)
 
 
 def newest() -> ReferenceAdapter:
-    """The broker, ready to be judged."""
+    """Return the adapter of the frontend with all these differences."""
     runs: dict[str, Run] = {op: crash_without_replicas(OPERATIONS[op].run) for op in PRODUCES}
     for op in READS:
         runs[op] = crash_without_replicas(careful(OPERATIONS[op].run))

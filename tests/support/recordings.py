@@ -1,4 +1,7 @@
-"""Recordings for tests: found by name, taken apart, changed and written anew."""
+"""Loads and alters the stored recordings, to test that `replay` notices a difference.
+
+A recording is a file of JSON lines: a header, and then one line for each call of a frontend.
+"""
 
 import json
 from collections.abc import Callable, Sequence
@@ -25,28 +28,28 @@ def lines_of(number: str) -> list[Line]:
 
 
 def written(folder: Path, lines: Sequence[Line], name: str = "changed") -> Path:
-    """A recording of these lines."""
+    """Write these lines as a recording, and return its path."""
     path = folder / f"{name}.jsonl"
     path.write_text("".join(f"{json.dumps(line)}\n" for line in lines), "utf-8")
     return path
 
 
 def changed(folder: Path, number: str, n: int, change: Callable[[Line], object]) -> Path:
-    """A recording in which one call was changed."""
+    """Write a copy of a recording with `change` applied to call `n` (from 0); return its path."""
     lines = lines_of(number)
     change(lines[n + 1])
     return written(folder, lines)
 
 
 def put(place: str, value: object) -> Callable[[Line], None]:
-    """A change that puts a value at a place: `state.offsets.0.1`."""
+    """Return a function that sets a nested value of a line, at a path like `state.offsets.0.1`."""
 
     def change(line: Line) -> None:
-        *way, last = (int(step) if step.isdigit() else step for step in place.split("."))
-        here: Any = line
-        for step in way:
-            here = here[step]
-        here[last] = value
+        *parents, last = (int(step) if step.isdigit() else step for step in place.split("."))
+        container: Any = line
+        for step in parents:
+            container = container[step]
+        container[last] = value
 
     return change
 

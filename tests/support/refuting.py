@@ -1,4 +1,8 @@
-"""The first integers with which a law is false, among states of some shapes."""
+"""Finds a counterexample to one invariant quickly, by running only a part of its proof.
+
+A proof obligation first picks the *shape* of a state, such as its number of segments, and leaves
+the integers symbolic. A test that knows which shape shows a defect fixes those picks.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -8,7 +12,7 @@ from malachi_model.checker.prove.stand_ins import symbolic_lengths
 
 
 class Narrowed:
-    """Draws what another does, but for some shapes that are picked already."""
+    """Passes every choice on to `draw`, except those for which `picks` gives an index."""
 
     def __init__(self, draw: Draw, picks: Mapping[str, int]) -> None:
         self.draw = draw
@@ -18,12 +22,12 @@ class Narrowed:
         self.once = draw.once
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """One of these shapes."""
+        """Return the fixed option for this choice, if it has one."""
         return options[self.picks[name]] if name in self.picks else self.draw.pick(name, options)
 
 
 def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> StepCounterexample:
-    """The first integers with which a law is false, among some shapes."""
+    """Return the first values that violate an invariant, given some picks. Fails if none do."""
     explorer = Explorer()
     with symbolic_lengths():
         paths = explorer.paths(lambda: tuple(stage(Narrowed(explorer, picks))))
@@ -31,6 +35,7 @@ def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> StepCounte
             claims = (each for taken in path.outcome for each in taken.claims)
             for claim in (each for each in claims if each.law == law):
                 for branch in explorer.branches(claim.holds):
+                    # The invariant is false on this branch, and its witness has concrete integers.
                     if not branch.outcome:
                         paths.close()
                         return StepCounterexample(

@@ -1,4 +1,9 @@
-"""The data that the releases wrote, with the listed differences applied, and their comparison."""
+"""Compares today's reports with those that each release wrote.
+
+Today's may add fields and rows. Any other change has to be listed with a reason in
+`differences.toml`. So we apply the listed differences to the old data (`expected`), and report what
+still differs (`unlisted`). A *place* is a path of keys into the data, such as `defects/D03/scope`.
+"""
 
 import json
 import re
@@ -18,7 +23,7 @@ GONE = object()
 
 
 def fields_of(value):
-    """The fields of a class, and whether each is needed."""
+    """Return (name, whether it is required) for each field of a dataclass or a named tuple."""
     if is_dataclass(value):
         return [
             (each.name, each.default is MISSING and each.default_factory is MISSING)
@@ -87,6 +92,7 @@ def listed_values(differences):
     second = rows_of(RELEASES[1])
     for each in differences:
         yield from ((place, GONE) for place in each.get("gone", ()))
+        # These places have kept the value that the second release gave them.
         for place in each.get("as_in_9734c5a", ()):
             yield place, deepcopy(value_at(second, place.split("/")))
         yield from deepcopy(each.get("now", {})).items()
@@ -94,17 +100,17 @@ def listed_values(differences):
 
 def put(data, place, value):
     """Give a place its new value, if the release has the place. Return whether that changes it."""
-    *way, key = place.split("/")
-    holder = value_at(data, way)
-    old = value_at(holder, [key])
+    *parents, key = place.split("/")
+    container = value_at(data, parents)
+    old = value_at(container, [key])
     if old is GONE:
         return False
-    key = int(key) if isinstance(holder, list) else key
+    key = int(key) if isinstance(container, list) else key
     if value is GONE:
-        del holder[key]
+        del container[key]
         return True
-    holder[key] = old | value if isinstance(old, dict) and isinstance(value, dict) else value
-    return holder[key] != old
+    container[key] = old | value if isinstance(old, dict) and isinstance(value, dict) else value
+    return container[key] != old
 
 
 def expected(release, differences=DIFFERENCES):

@@ -1,4 +1,8 @@
-"""Plays the test of a role against step functions in this process."""
+"""Runs the test of `conform run --role` against a step function, without starting a program.
+
+A *role* is one kind of node of the target protocol. The test plays named runs of a cluster, in
+which the nodes of that role are the ones under test.
+"""
 
 import json
 from dataclasses import replace
@@ -21,7 +25,7 @@ def programs_of(role, folder, step=None, server=RoleServer):
 
 
 def play(programs, name):
-    """Play one run, and return its trial."""
+    """Play the run with this name, and return its result."""
     return plays_named(programs.roles, [name])[name](programs)
 
 

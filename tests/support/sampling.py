@@ -1,4 +1,8 @@
-"""The marks that sort a sweep's cases into `make test`, `make test-slow` and `make test-long`."""
+"""Sorts the cases of a parametrised test into quick, slow and long ones.
+
+A test of every seeded defect may take an hour. With these marks, `make test` runs a few of its
+cases, CI runs a larger sample, and `make test-long` runs the rest.
+"""
 
 import pytest
 
@@ -12,10 +16,10 @@ def mark_cases(cases):
     is always slow too.
     """
     quick, sampled = kept_by(cases, "slow_except"), kept_by(cases, "long_except")
-    for at, case in enumerate(cases):
-        if sampled is not None and at not in sampled | (quick or set()):
+    for index, case in enumerate(cases):
+        if sampled is not None and index not in sampled | (quick or set()):
             case.add_marker(pytest.mark.long)
-        if case.get_closest_marker("long") or (quick is not None and at not in quick):
+        if case.get_closest_marker("long") or (quick is not None and index not in quick):
             case.add_marker(pytest.mark.slow)
 
 
@@ -27,7 +31,7 @@ def kept_by(cases, name):
     ids = [case.callspec.id for case in cases]
     if unknown := sorted({*mark.args} - {*ids}):
         pytest.fail(f"{cases[0].originalname} has no case {unknown[0]}: fix its {name}")
-    kept = {at for at, each in enumerate(ids) if each in mark.args}
+    kept = {index for index, each in enumerate(ids) if each in mark.args}
     if not mark.args or "every" in mark.kwargs:
         kept.update(range(0, len(ids), mark.kwargs["every"]))
     return kept

@@ -1,4 +1,4 @@
-"""The published schemas, ready to check what commands write."""
+"""Validators for the published JSON schemas of the commands' output."""
 
 import json
 from functools import cache

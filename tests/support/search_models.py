@@ -1,4 +1,9 @@
-"""Tiny models that tests of the search share."""
+"""Tiny models for the tests of the model checker itself.
+
+A state is a set of named variables. A `Step` has a name, a kind, the variables that it reads, those
+that it writes, and a function. That function returns an `Outcome` with the written values for each
+possible result, and none if the step is disabled.
+"""
 
 from collections.abc import Hashable
 
@@ -10,7 +15,7 @@ def _swap(left: int, right: int) -> list[Outcome]:
 
 
 def counters(most: int = 3, **changes: object) -> Model:
-    """Answer two counters that go up to a limit and swap, changed field by field."""
+    """Return a model of two counters that rise to `most` and swap, with some fields changed."""
 
     def up(value: int) -> list[Outcome]:
         return [Outcome(f"{value} goes up", (value + 1,))] if value < most else []
@@ -28,7 +33,7 @@ def counters(most: int = 3, **changes: object) -> Model:
 
 
 def below(limit: int) -> Law:
-    """Answer the law that the right counter stays below a limit."""
+    """Return the invariant that the right counter stays below a limit."""
     return Law(f"below_{limit}", "T-1", f"Below {limit}.", ("right",), lambda right: right < limit)
 
 
@@ -36,10 +41,10 @@ NAMES = ("a", "b", "c")
 
 
 def line(most: int = 2, *, hasty: str = "", **changes: object) -> Model:
-    """Answer three guests who stand in line, so many times each, any two of whom may change places.
+    """Return a model of three interchangeable guests, who each join a queue `most` times.
 
-    One of them may be hasty, and leave the line though others stand before; but only in the last
-    round.
+    The guest `hasty` may jump the queue in its last round. That makes the declared symmetry wrong,
+    but only deep in the search.
     """
     fields: dict[str, object] = {
         "name": "line",
@@ -51,6 +56,8 @@ def line(most: int = 2, *, hasty: str = "", **changes: object) -> Model:
 
 
 def _guest(name: str, most: int, is_hasty: bool) -> tuple[Step, Step]:
+    """Return the two steps of a guest: joining the queue, and leaving it when served."""
+
     def joins(rounds: int, line: tuple[str, ...]) -> list[Outcome]:
         if rounds == most or name in line:
             return []
@@ -75,7 +82,7 @@ def _guest(name: str, most: int, is_hasty: bool) -> tuple[Step, Step]:
 
 
 def changing_places(left: str, right: str) -> Symmetry:
-    """Answer the symmetry of two guests."""
+    """Return the symmetry that swaps two guests in all variables, steps and values."""
     other = {left: right, right: left}
 
     def renamed(_part: str, value: Hashable) -> Hashable:

@@ -23,7 +23,7 @@ def shortest_run(scope, **options):
 
 @shared
 def report_of(name):
-    """Return the report of the plain search for a defect or a finding."""
+    """Return the report of the search for a seeded defect, or for a known bug's counterexample."""
     return search(BUILDS[name]())
 
 

@@ -27,6 +27,7 @@ def shared(function):
 
     @wraps(function)
     def once(*arguments, **named):
+        """Return the result that a worker has stored, or else compute and store it."""
         if not _folders:
             return function(*arguments, **named)
         key = repr((function.__module__, function.__qualname__, arguments, named))

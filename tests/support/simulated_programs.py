@@ -36,11 +36,11 @@ class Broker:
                 await asyncio.sleep(float(word))
 
     async def hello(self):
-        """Greet the test."""
+        """Return the extra fields of a client program's reply to the handshake."""
         return {}
 
     async def call(self, request):
-        """Produce or consume."""
+        """Carry out a produce or a consume, and return the fields of its reply."""
         if request["op"] == "produce":
             self.log.append({"key": request["key"], "value": request["value"]})
             return {}
@@ -50,7 +50,7 @@ class Broker:
 
 
 class Process:
-    """One copy of the client program."""
+    """Stands in for one process of the client program, and for its standard input."""
 
     def __init__(self, broker):
         self._broker, self.stdin, self.stdout = broker, self, asyncio.StreamReader()
@@ -60,6 +60,7 @@ class Process:
         self._task = asyncio.create_task(self._answer(json.loads(line)))
 
     async def _answer(self, request):
+        """Pass a request to the broker, and put the reply on the process's standard output."""
         reply = {"id": request["id"], "result": "ok"}
         if request["op"] == "hello":
             reply |= await self._broker.hello()
@@ -71,7 +72,7 @@ class Process:
 
 @contextmanager
 def serving(broker):
-    """Lead every client program and every fault's command to a broker during the block."""
+    """Within the block, send the calls of client programs and the fault commands to `broker`."""
 
     async def start(*_, **__):
         broker.copies += 1
@@ -86,4 +87,5 @@ def serving(broker):
         patch.setattr(client_programs.Program, "stop", stop)
         patch.setattr(fault_commands, "run_command", broker.command)
         yield
+    # Every client program that was started must have been stopped.
     assert broker.copies == 0

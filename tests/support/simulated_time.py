@@ -23,20 +23,20 @@ ENDLESS = "sleep 600"
 
 
 class Selector(selectors.DefaultSelector):
-    """Moves the clock instead of waiting, and lists ready sockets in the order of their coming."""
+    """Advances the clock instead of waiting, and lists ready sockets in a repeatable order."""
 
     def __init__(self):
         super().__init__()
         self.now, self._ranks, self._next = 1000.0, {}, count()
 
     def register(self, fileobj, events, data=None):
-        """Note when the socket came."""
+        """Watch a socket, and rank it by age, since descriptor numbers differ between runs."""
         key = super().register(fileobj, events, data)
         self._ranks[key.fd] = next(self._next)
         return key
 
     def select(self, timeout=None):
-        """Return what is ready."""
+        """Return the ready sockets. If there are none, jump to the time of the next timer."""
         ready = sorted(super().select(0), key=lambda each: self._ranks[each[0].fd])
         assert ready or timeout is not None, "every task waits for ever"
         self.now += ROUND if ready else max(ROUND, timeout)
@@ -55,7 +55,7 @@ class Loop(asyncio.SelectorEventLoop):
         return self.clock.now
 
     async def create_server(self, factory, host, port, *, ssl=None):
-        """Listen, and remember who does."""
+        """Start a server, and note its address for `create_connection`."""
         server = await super().create_server(factory, host, port, ssl=ssl)
         self._listening[server.sockets[0].getsockname()] = factory, ssl
         return server
@@ -64,13 +64,16 @@ class Loop(asyncio.SelectorEventLoop):
         """Join a client and a server by a socket pair."""
         if (host, port) not in self._listening:
             raise ConnectionRefusedError("connection refused")
-        near, far = socket.socketpair()
-        self._accepting.append(self.create_task(self._accept(far, *self._listening[host, port])))
-        return await super().create_connection(factory, sock=near, **tls)
+        client_end, server_end = socket.socketpair()
+        self._accepting.append(
+            self.create_task(self._accept(server_end, *self._listening[host, port]))
+        )
+        return await super().create_connection(factory, sock=client_end, **tls)
 
-    async def _accept(self, far, factory, ssl):
+    async def _accept(self, server_end, factory, ssl):
+        """Give a server its end of a socket pair. A failed TLS handshake is left to the client."""
         with suppress(OSError):
-            await self.connect_accepted_socket(factory, far, ssl=ssl)
+            await self.connect_accepted_socket(factory, server_end, ssl=ssl)
 
 
 class Shell(subprocess.Popen):
@@ -78,7 +81,7 @@ class Shell(subprocess.Popen):
 
     @classmethod
     async def start(cls, command, **options):
-        """Start it."""
+        """Start a command. Unless it is ENDLESS, block the loop and its clock until it ends."""
         shell = cls(command, shell=True, **options)  # noqa: S604 - the commands of the tests
         if command != ENDLESS:
             subprocess.Popen.wait(shell)
@@ -107,9 +110,10 @@ def simulated_time():
 
 
 async def _wind_up():
+    """Cancel all other tasks, and let their connections close."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
-    for each in others:
-        each.cancel()
+    for task in others:
+        task.cancel()
     await asyncio.gather(*others, return_exceptions=True)
     await asyncio.sleep(60)  # TLS gives up on a peer that has gone
 

@@ -1,4 +1,7 @@
-"""What the target's chapter derives from the code: its generated tables, and its pictures."""
+"""Generates the tables and pictures of the target's specification from the code.
+
+`make record` writes them, and a test checks that the stored pages are up to date.
+"""
 
 import ast
 import inspect
@@ -59,6 +62,7 @@ def senders() -> dict[str, list[str]]:
 
 
 def fields_of(kind: type) -> str:
+    """Return a message's field names as Markdown, with "?" after each that may be None."""
     names = [
         each.name + ("?" if type(None) in get_args(each.type) else "") for each in fields(kind)
     ]
@@ -66,6 +70,7 @@ def fields_of(kind: type) -> str:
 
 
 def message_rows() -> list[tuple[str, ...]]:
+    """Return a row for each message: its name, senders, receivers, fields and meaning."""
     sent_by = senders()
     rows = []
     for kind in get_args(messages.Message):
@@ -83,11 +88,13 @@ def message_rows() -> list[tuple[str, ...]]:
 
 
 def guarantee_rows() -> list[tuple[str, ...]]:
+    """Return a row for each message that guarantees something to its receiver."""
     sentences = {kind.__name__: sentence_of(kind) for kind in get_args(messages.Message)}
     return [(f"`{name}`", sentence) for name, sentence in sentences.items() if sentence]
 
 
 def invariant_rows(invariants) -> list[tuple[str, ...]]:
+    """Return a row for each invariant: its name, its statement and the rules that it cites."""
     return [
         (f"`{each.__name__}`", first_paragraph(each.__doc__), CITED.match(each.__doc__)[1])
         for each in invariants

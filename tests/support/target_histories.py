@@ -1,4 +1,4 @@
-"""The history of a run of the target protocol, before the judge of client histories."""
+"""Checks a simulated run of the target protocol as if it were the history of a real cluster."""
 
 from malachi_model.checker.model.network.playing.service import READER
 from malachi_model.checker.model.network.simulator.actions import Ask
@@ -9,14 +9,15 @@ from malachi_model.reference.target.messages import Response
 
 
 def lines_of(player):
-    """What the clients of a run asked and were told."""
+    """Return the requests and responses of a run's clients, as the lines of a client history."""
     events = []
     for played in player.played:
         events += [played.action] if isinstance(played.action, Ask) else []
         events += [message for _, message in played.sent if isinstance(message, Response)]
+    # The function gives a range's oldest ancestor, or the range itself if it has none.
     return history_of(events, lambda each: (*player.truth.sources(each), each)[0], [READER])
 
 
 def verdict_of(lines):
-    """The verdict of the judge that also reads the histories of real clusters."""
+    """Return the verdict of `conform history` on these lines."""
     return judge_history(parse_events(enumerate(lines, 1)))

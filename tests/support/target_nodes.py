@@ -1,4 +1,9 @@
-"""One role of the target protocol in a given state, for tests that take single steps."""
+"""Puts one node of the target protocol into a given state, for tests that take single steps.
+
+A vnode is a shard of the control plane, a frontend serves clients, and a coordinator seals and
+heals segments. A *view* is the metadata of the topic t. `P` is a request of the client p, and `S0`
+is the first segment, which begins at offset 10 and lies on the disks `B1` to `B3`.
+"""
 
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import coordinator, frontend, vnode
@@ -46,27 +51,31 @@ BOTH = frozenset({"v1", "v2"})
 
 
 def listing(view=None, name="v1", **settings):
+    """Return a vnode that owns the topic t with this metadata, or else no topic."""
     state = vnode.first_state(replace(SETTINGS, **settings), name)
     entries = Map() if view is None else Map(t=Entry(view))
     return Node(vnode.step, replace(state, entries=entries))
 
 
 def listed(node):
+    """Return a vnode's metadata of the topic t."""
     return node.state.entries["t"].topic
 
 
 def answer(node, message):
+    """Deliver a message from the frontend f1, and return the only reply."""
     (send,) = node.gets(message)
     assert send.to == "f1"
     return send.message
 
 
 def open_segment(*suspects):
+    """Return a request for an active segment, from a frontend that suspects these brokers."""
     return OpenSegment(P, "t", b"k", frozenset(suspects))
 
 
 def opened(node, *suspects):
-    """Ask for a head, let each probed disk answer, and return the reply to the frontend."""
+    """Ask a vnode for an active segment, let each disk that it probes answer; return its reply."""
     replies = []
     for to, message in node.gets(open_segment(*suspects)):
         if isinstance(message, Probe):
@@ -95,14 +104,17 @@ def working_on(operation, view=None, **settings):
 
 
 def told(result):
+    """Return the messages of a frontend that answers the request `P` with this result."""
     return [Send("p", Response(P, result))]
 
 
 def consume(offset=10, range_id=ROOT):
+    """Return a client's operation that reads up to five records from an offset."""
     return Consume(range_id, Cursor(0, offset), 5)
 
 
 def served(*records, start=10):
+    """Return a store's reply to the read for `P`, with these records of `S0`."""
     return Served(P, S0, Span(start, records, (R,) * len(records)))
 
 
@@ -110,6 +122,7 @@ def served(*records, start=10):
 
 
 def report(end=12, status=Status.FENCED, move=0):
+    """Return what a store reports about its copy of `S0`: by default, fenced with two records."""
     return CopyReport(status, end, (end - HEAD.start) * SIZE, move)
 
 
@@ -129,6 +142,6 @@ def informed(view, reports=None, **settings):
 
 
 def acts(node, *suspects, now=NOW):
-    """What a tick sends, beside its questions."""
+    """Fire a coordinator's timer, and return what it sends, apart from its routine polls."""
     sends = node.on(Tick(now, frozenset(suspects)))
-    return [each for each in sends if not isinstance(each.message, ListTopics | ListCopies)]
+    return [send for send in sends if not isinstance(send.message, ListTopics | ListCopies)]

@@ -1,4 +1,9 @@
-"""The sequence diagrams of the target's chapter. Each is drawn from a judged run of the roles."""
+"""Draws the sequence diagrams of the target's specification.
+
+Each comes from a real run of the roles, with the invariants checked, so it cannot contradict the
+code. In a run, `hold` keeps the matching messages in flight until they are released, and `lose`
+drops them.
+"""
 
 from contextlib import contextmanager
 
@@ -21,6 +26,7 @@ WITHOUT_POLLS = f"{LEGEND} ListTopics and ListCopies are left out."
 
 
 def lane(node):
+    """Return the heading of a node's lane, such as "broker b1"."""
     return f"{LANES[node[0]]} {node}"
 
 
@@ -52,6 +58,7 @@ class Film:
         self.steps.append(ShownStep(caption, tuple(shown)))
 
     def _arrow(self, played):
+        """Return the arrow for a delivered or lost message, and note that its nodes need lanes."""
         sender, to, _, _ = played.action.id
         self.nodes |= {sender, to}
         style = "answers" if isinstance(played.message, ANSWERS) else "says"
@@ -67,6 +74,7 @@ class Film:
 
 
 def produce():
+    """Draw the first produce to a topic, which is acknowledged before the last follower has it."""
     film = Film()
     with film.step("v1 proposes a new segment, and opens it when two of its three disks reply"):
         film.ask("p1", "f1", batch("a"), hold=kind("Append"))
@@ -80,6 +88,7 @@ def produce():
 
 
 def failover():
+    """Draw how a coordinator seals a segment whose primary has died while a follower lags."""
     film = Film()
     stage = film.stage
     film.ask("p1", "f1", batch("a"), hold=kind("Append"))
@@ -98,6 +107,7 @@ def failover():
 
 
 def healing():
+    """Draw how a sealed segment gets its third copy back after a disk is lost."""
     film = Film()
     stage = film.stage
     stage.produce("a")
@@ -116,6 +126,7 @@ def healing():
 
 
 def vnode_split():
+    """Draw how a topic moves to a new vnode, and how a stale frontend finds it."""
     film = Film()
     with film.step("v1 gives up the topic t in one step, and redirects f1 to v2"):
         film.ask("p1", "f1", AddVnode("v2"))

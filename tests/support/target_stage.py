@@ -1,4 +1,4 @@
-"""A judged cluster of the target protocol, for tests that arrange a race step by step."""
+"""A simulated cluster of the target protocol, for tests that arrange a race step by step."""
 
 from malachi_model.checker.model.network.playing import stage
 from malachi_model.checker.model.network.playing.service import Serve
@@ -16,13 +16,13 @@ __all__ = ["ROOT", "Stage", "batch", "either", "kind"]
 
 
 class Stage(stage.Stage):
-    """Two frontends, two coordinators and the topic t. Any breach of safety raises at once."""
+    """Two frontends, two coordinators and the topic t. Any violation of safety raises at once."""
 
     def __init__(self, brokers=3, racks="", bits=4, **settings):
         super().__init__(small_layout(brokers, racks, bits, **settings))
 
     def new_client(self):
-        """A name that no phase of service uses."""
+        """Return a new client name, which differs from those that the liveness check uses."""
         self.clients += 1
         return f"client{self.clients}"
 
@@ -42,10 +42,10 @@ class Stage(stage.Stage):
         return [range_id for range_id, block in ranges if block.state is State.ACTIVE]
 
     def values(self, at="f1"):
-        """What a new consumer of t gets."""
+        """Return the values that a new consumer of t reads through the frontend `at`."""
         streams = [self.stream(range_id, at)[0] for range_id in self.active_ranges(at)]
         return [record.value.decode() for records in streams for record in records]
 
     def serve(self):
-        """End the faults, and demand every promise of service."""
+        """End all faults, and assert that every liveness property holds."""
         assert self.end_faults(Serve(0, ("t",), ("consume",)))

@@ -32,11 +32,11 @@ RECORD = Record(b"k", b"v")
 SIZE = 41
 """The bytes of `RECORD`."""
 HEAD = Segment(S0, 10, (B1, B2, B3), opened_at=100)
-"""A head that begins at offset 10, so that a test tells offsets from counts."""
+"""An active segment that begins at offset 10, so that a test tells offsets from counts."""
 
 
 def span(*requests, start=HEAD.start):
-    """One record for each of these requests."""
+    """Return consecutive records from the offset `start`, one written by each of these requests."""
     return Span(start, (RECORD,) * len(requests), requests)
 
 
@@ -46,21 +46,21 @@ def sealed(end, segment=HEAD, at=NOW):
 
 
 def after(segment):
-    """The head that follows a sealed segment."""
+    """Return the active segment that follows a sealed one."""
     next_id = SegmentId(segment.id.range_id, segment.id.seq + 1)
     return replace(segment, id=next_id, start=segment.seal.end, seal=None)
 
 
 def topic(*segments, commands=()):
     """The topic t after these commands, with these segments in the logs of their ranges."""
-    made = Topic("t")
+    view = Topic("t")
     for command in (CreateTopic("t", 4), *commands):
-        made, result = topics.apply(made, command)
+        view, result = topics.apply(view, command)
         assert not isinstance(result, Refusal)
-    for range_id in {each.id.range_id for each in segments}:
-        own = tuple(each for each in segments if each.id.range_id == range_id)
-        made = with_log(made, Log(own[0].start, own, own[-1].id.seq + 1), range_id)
-    return made
+    for range_id in {segment.id.range_id for segment in segments}:
+        in_range = tuple(segment for segment in segments if segment.id.range_id == range_id)
+        view = with_log(view, Log(in_range[0].start, in_range, in_range[-1].id.seq + 1), range_id)
+    return view
 
 
 def with_log(view, log, range_id=ROOT):

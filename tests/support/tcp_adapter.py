@@ -1,4 +1,7 @@
-"""An adapter over TCP that misbehaves in one named way."""
+"""An adapter program that should connect to the harness over TCP, but misbehaves.
+
+Its argument says how: `never_connects`, `leaves`, `resets` or `wrong_token`.
+"""
 
 import json
 import os
@@ -20,6 +23,7 @@ def main(behaviour: str) -> None:
     with socket.create_connection(address) as connection, connection.makefile("rw") as file:
         file.readline()
         if behaviour == "resets":
+            # With a linger time of 0, closing sends a TCP reset.
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.close()
             os._exit(0)

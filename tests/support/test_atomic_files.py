@@ -27,6 +27,8 @@ def full_disk():
 
 @pytest.fixture(params=["ordinary", "mounted"])
 def file(request, tmp_path, monkeypatch):
+    """An existing file. A "mounted" one, as in a container, cannot be replaced by a rename."""
+
     def refuse_rename(*_):
         raise OSError(errno.EBUSY, "Device or resource busy")
 

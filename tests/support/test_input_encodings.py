@@ -1,4 +1,4 @@
-"""Files in other spellings say the same: marks, encodings, line ends, blank lines, spaces."""
+"""An input file is read alike with any byte order mark, encoding, line ending or blank space."""
 
 import json
 import tomllib
@@ -106,17 +106,17 @@ def test_a_file_of_many_blocks_is_read_whole(tmp_path: Path, spelling: str) -> N
 @example(line='{"a":NaN}')
 @example(line='{"a": 2.50, "b": 10.05, "c": "1.0"}')
 @pytest.mark.parametrize("decoder", [WHOLE, STRICT], ids=["whole", "strict"])
-def test_the_quick_decoder_says_what_the_patient_one_says(
+def test_the_fast_json_parser_agrees_with_the_strict_one(
     line: str, decoder: json.JSONDecoder
 ) -> None:
-    said = []
+    results = []
     for read in (parse_line, parse_strictly):
         try:
-            said.append(json.dumps(read(line.encode(), decoder)))
+            results.append(json.dumps(read(line.encode(), decoder)))
         except UnreadableError as error:
-            said.append(str(error))
+            results.append(str(error))
 
-    assert said[0] == said[1]
+    assert results[0] == results[1]
 
 
 @pytest.mark.parametrize(
@@ -163,14 +163,18 @@ def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, 
 @example(lines=["a", "b", "a" * 11, "b"], size=64)
 def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines, size):
     path, read = put(tmp_path, "\n".join(lines).encode()), []
-    due = list(enumerate(path.read_bytes().splitlines(keepends=True), 1))
-    long = next((number for number, line in due if len(line) > 10), len(due) + 1)
+    numbered = list(enumerate(path.read_bytes().splitlines(keepends=True), 1))
+    too_long = next((number for number, line in numbered if len(line) > 10), len(numbered) + 1)
 
-    with pytest.raises(UnreadableError, match="longer") if long <= len(due) else nullcontext():
+    with (
+        pytest.raises(UnreadableError, match="longer")
+        if too_long <= len(numbered)
+        else nullcontext()
+    ):
         for batch in read_batches(path, 10, size):
             read += batch
 
-    assert read == [each for each in due[: long - 1] if each[1].strip()]
+    assert read == [each for each in numbered[: too_long - 1] if each[1].strip()]
 
 
 @pytest.mark.parametrize("good", [0, 3, CHUNK // 5])

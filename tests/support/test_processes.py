@@ -1,4 +1,4 @@
-"""Searches side by side: the same answers as one after the other, and no worker left behind."""
+"""Tasks in worker processes give the same results as in sequence, and leave no worker behind."""
 
 import os
 import signal
@@ -15,14 +15,14 @@ from malachi_model.checker.support.processes import REQUEST, WorkerDiedError, ma
 
 @pytest.fixture
 def _as_if_alone(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A test runner's own threads do not stand in the way of a fork here."""
+    """Hide the test runner's threads, because a process with threads does not fork workers."""
     monkeypatch.setattr(threading, "active_count", lambda: 1)
     yield
     REQUEST.is_made = False
 
 
 def children() -> set[int]:
-    """The processes that this one has begun and not seen end."""
+    """Return the ids of this process's children."""
     return {child.pid for child in psutil.Process().children()}
 
 

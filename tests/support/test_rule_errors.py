@@ -1,4 +1,4 @@
-"""How a rule that misbehaves is noticed and located, on rules that are written here."""
+"""A rule that raises, hangs or returns nothing is reported with its name and its line."""
 
 import pickle
 import signal
@@ -40,6 +40,7 @@ def load(tmp_path, monkeypatch):
 
 
 def blamed(action):
+    """Run an action that must fail by the user's fault; return the message after the file name."""
     with pytest.raises(BaseException) as raised:  # noqa: PT011 - whatever the rule raises
         action()
     line, code = error_line(raised.value)
@@ -174,6 +175,7 @@ def test_an_endless_rule_in_another_thread_is_ended(load, watching):
 
 
 def suppressing(rule):
+    """Run a rule until the watchdog ends it."""
     with suppress(EndlessRuleError):
         rule()
 

@@ -1,4 +1,4 @@
-"""What makes the tests quick hides nothing: shared results, and the marks that take samples."""
+"""Workers share results but never failures, and every test case gets exactly one speed."""
 
 import pytest
 

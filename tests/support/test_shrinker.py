@@ -10,6 +10,7 @@ from malachi_model.checker.support.shrinking import Shrinker
 
 
 def shrunk(steps, fails):
+    """Return what the shrinker keeps of some steps, given a test of whether a run still fails."""
     return list(Shrinker(steps, lambda fewer: fewer if fails(fewer) else None).shrink())
 
 

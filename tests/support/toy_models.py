@@ -1,12 +1,17 @@
-"""Worlds of a few states, each made to show one verdict of the search."""
+"""Models with a few states, each of which shows one kind of verdict of the model checker.
+
+`relay` shows liveness under fairness, `locked_box` a goal that becomes unreachable, and `diners` a
+deadlock. A `Step` has a name, a kind, the variables that it reads, those that it writes, and a
+function. That function returns an `Outcome` with the written values, or none if it is disabled.
+"""
 
 from malachi_model.checker.search.model import Accepting, Limit, Model, Outcome, ProgressGoal, Step
 
 
 def relay(losses: int | None = 0) -> Model:
-    """Answer a letter that is posted until it arrives, and may be lost so often; None: always.
+    """Return a model of a letter that is resent until it arrives, and lost up to `losses` times.
 
-    Posting and delivering are fair. The letter arrives unless it may be lost for ever.
+    Posting and delivering are fair. So the letter arrives, unless `losses` is None, for no limit.
     """
     initial = {"post": "empty", "receiver": "waits", "losses left": losses}
     return Model(
@@ -18,7 +23,9 @@ def relay(losses: int | None = 0) -> Model:
             Step("the post loses", "lose", ("post", "losses left"), ("post", "losses left"), _lose),
         ),
         bounds={"losses": f"{losses} losses"} if losses is not None else {},
-        limits=(Limit("losses", ("post", "losses left"), _is_safe),) if losses is not None else (),
+        limits=(Limit("losses", ("post", "losses left"), _is_out_of_losses),)
+        if losses is not None
+        else (),
         expected_dead=frozenset({"lose"} if losses == 0 else ()),
         progress=(
             ProgressGoal(
@@ -49,18 +56,19 @@ def _deliver(post: str) -> list[Outcome]:
     return [Outcome("the letter arrives", ("empty", "served"))] if post == "full" else []
 
 
-def _lose(post: str, left: int | None) -> list[Outcome]:
-    can_lose = post == "full" and left != 0
-    after = None if left is None else left - 1
+def _lose(post: str, losses_left: int | None) -> list[Outcome]:
+    can_lose = post == "full" and losses_left != 0
+    after = None if losses_left is None else losses_left - 1
     return [Outcome("the letter is lost", ("empty", after))] if can_lose else []
 
 
-def _is_safe(post: str, left: int | None) -> bool:
+def _is_out_of_losses(post: str, left: int | None) -> bool:
+    """Return whether only the bound on losses keeps the letter from being lost now."""
     return post == "full" and left == 0
 
 
 def locked_box(*, is_careful: bool = False) -> Model:
-    """Answer a box whose key may be locked in, unless its owner is careful."""
+    """Return a model of a box whose key may get locked inside, unless its owner is careful."""
 
     def lock(lid: str, key: str) -> list[Outcome]:
         can_lock = lid == "open" and (key == "outside" or not is_careful)
@@ -104,7 +112,7 @@ def _unlock(lid: str, key: str) -> list[Outcome]:
 
 
 def diners(*, is_ordered: bool = False) -> Model:
-    """Answer two diners who share two forks, and starve unless both take them in one order."""
+    """Return two dining philosophers, who can deadlock unless both take the forks in one order."""
     forks = ("left fork", "right fork")
     orders = {"Ada": forks, "Bo": forks if is_ordered else forks[::-1]}
     steps = [
@@ -119,6 +127,8 @@ def diners(*, is_ordered: bool = False) -> Model:
 
 
 def _dining(who: str, first: str, second: str) -> list[Step]:
+    """Return a diner's steps: take one fork, take the other, and eat, which frees both."""
+
     def grab(fork: str) -> list[Outcome]:
         return [Outcome(f"{who} takes the {first}", (who,))] if fork == "free" else []
 

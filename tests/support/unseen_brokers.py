@@ -3,7 +3,14 @@
 The fifteen are model-written, from the specification and the reference, without reading the code
 of `judge` or seeing what it finds. Do not tune them to what is found.
 
-Each docstring begins with the clause that the mistake breaks.
+Each docstring begins with the rule that the mistake violates.
+
+Each mistake wraps one call of Malachi's frontend. It gets the correct `call`, the frontend's state,
+the arguments by name, and the `effects` through which it reaches the control plane and the stores.
+It returns the new state and the reply. A `Forwarder` intercepts some of the effects.
+
+A frontend's *counter* (`offsets`) is the next offset of a range, and its *head* is the active
+segment that it has cached. It *owes a roll* while it still has to fence and seal a segment.
 """
 
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""A law with one conjunct struck: each operand of a connective left out, each link of a chain."""
+"""Mutates the invariants, to show that the tests need each of their conditions.
+
+For example, `a and b` gives the variants `True and b` and `a and True`, and `x <= y < z` gives `y <
+z` and `x <= y`. Some example has to tell each variant from the real invariant.
+"""
 
 import ast
 import inspect
@@ -12,11 +16,12 @@ Law = Callable[..., bool]
 
 
 def laws() -> dict[str, Law]:
-    """The laws of all pages, by name: what cites a clause and answers yes or no."""
+    """Return all invariants by name: the functions whose docstring begins with a rule's id."""
     found: dict[str, Law] = {}
-    for page in files("malachi_model.spec.laws").iterdir():
-        name = page.name.removesuffix(".py")
-        if name in {page.name, "__init__"}:
+    for file in files("malachi_model.spec.laws").iterdir():
+        name = file.name.removesuffix(".py")
+        # The name is unchanged if this is not a Python file.
+        if name in {file.name, "__init__"}:
             continue
         __import__(f"malachi_model.spec.laws.{name}")
         members = inspect.getmembers(
@@ -32,29 +37,33 @@ def laws() -> dict[str, Law]:
 
 
 def struck(law: Law) -> Iterator[tuple[str, Law]]:
-    """Each weakening of a law, with what was struck of it."""
+    """Yield each variant of an invariant that lacks one condition, after that condition's text."""
     tree = ast.parse(inspect.getsource(law))
     (function,) = tree.body
     assert isinstance(function, ast.FunctionDef)
     function.decorator_list = []
-    for place, node in enumerate(ast.walk(function)):
-        for what, part in parts_of(node):
+    for index, node in enumerate(ast.walk(function)):
+        for removed, part in parts_of(node):
             changed = deepcopy(tree)
-            whole = list(ast.walk(changed.body[0]))[place]
-            strike(whole, part)
-            scope = dict(vars(sys.modules[law.__module__]))
+            copied_node = list(ast.walk(changed.body[0]))[index]
+            strike(copied_node, part)
+            namespace = dict(vars(sys.modules[law.__module__]))
             code = compile(ast.fix_missing_locations(changed), f"<{law.__name__}>", "exec")
-            exec(code, scope)  # noqa: S102 - a law of this repository, and less of it
-            yield what, cast("Law", scope[law.__name__])
+            exec(code, namespace)  # noqa: S102 - a variant of our own invariant
+            yield removed, cast("Law", namespace[law.__name__])
 
 
 def parts_of(node: ast.AST) -> Iterator[tuple[str, int]]:
-    """What can be struck of a node: its words, and its place."""
+    """Yield the text and the index of each condition that can be removed from an expression."""
     match node:
         case ast.BoolOp(op, values):
             word = "and" if isinstance(op, ast.And) else "or"
-            if not any(isinstance(each, ast.Constant) for each in values):
-                yield from ((f"{word} {ast.unparse(each)}", at) for at, each in enumerate(values))
+            # An expression such as `length or 0` gives a default, and is not a condition.
+            if not any(isinstance(operand, ast.Constant) for operand in values):
+                yield from (
+                    (f"{word} {ast.unparse(operand)}", index)
+                    for index, operand in enumerate(values)
+                )
         case ast.Compare(left, [_, _], [middle, right]):
             yield f"{ast.unparse(left)} beside {ast.unparse(middle)}", 0
             yield f"{ast.unparse(right)} beside {ast.unparse(middle)}", 1
@@ -63,9 +72,10 @@ def parts_of(node: ast.AST) -> Iterator[tuple[str, int]]:
 
 
 def strike(node: ast.AST, part: int) -> None:
-    """Leave a part of a node out."""
+    """Remove the condition with this index from an expression, in place."""
     match node:
         case ast.BoolOp():
+            # True has no effect in an `and`, and False has none in an `or`.
             node.values[part] = ast.Constant(value=isinstance(node.op, ast.And))
         case ast.Compare():
             if part == 0:

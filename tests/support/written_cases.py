@@ -1,4 +1,4 @@
-"""Counterexamples that are written down and run again."""
+"""Checks that a counterexample survives every form in which a user can save or view it."""
 
 from unittest.mock import Mock, patch
 from xml.etree import ElementTree as ET
@@ -25,21 +25,23 @@ from tests.support.diagram_grammar import faults_of
 
 
 def verdict_of(trace: Trace, world: Setup) -> str:
-    """What comes of the case that a trace is written as.
+    """Save a trace as a case file, run that file, and return the verdict.
 
-    Its diagram and its picture are valid. Its calls, which every finding has, lead where the trace
-    leads, unless other rules lead it elsewhere or a vnode is added, for which there is no call.
+    On the way, assert that its diagrams are well formed, that it can be exported as calls of a
+    frontend, and that the explorer replays it.
     """
     scope = scope_named(world.scope)
     assert scope is not None
     case = parse(case_to_toml(case_of(trace, world, scope.show, "case")))
-    scene = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
-    assert faults_of(sequence_mermaid(scene, ["the end"])) == []
-    ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
+    diagram = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
+    assert faults_of(sequence_mermaid(diagram, ["the end"])) == []
+    ET.fromstring(sequence_svg(diagram, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
-    is_moved = any(" moves to a new " in each.label for each in trace.moves)
+    adds_vnode = any(" moves to a new " in each.label for each in trace.moves)
     has_other_rules = world.defect is not None or "callers=today" in world.scope
-    assert exported.departs_at is None or has_other_rules or is_moved
+    # The exported calls run on the correct rules, and no call adds a vnode.
+    assert exported.departs_at is None or has_other_rules or adds_vnode
+    # Every counterexample for a known bug can be exported.
     assert exported.calls is not None or world.finding is None
     if is_scripted(world.scope):
         assert run_case(parse(exported.case)).verdict == "as expected"
@@ -49,7 +51,7 @@ def verdict_of(trace: Trace, world: Setup) -> str:
 
 
 def assert_explorer_plays(name: str, trace: Trace) -> None:
-    """The link to a defect or a finding leads through the states that the search found."""
+    """Assert that the explorer's link `name` leads through the states of this counterexample."""
     with patch.object(subjects, "search", return_value=Mock(trace=trace)):  # once is enough
         screen = handle_request(ScreenRequest(name, at=len(trace.moves)))
     walk = Walk(parse_link(screen.link))

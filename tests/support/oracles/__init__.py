@@ -1,1 +1,1 @@
-"""What the tests of the chapters share: values, a tiny cluster and plain models."""
+"""What the tests of Malachi's rules share: small values, a tiny cluster and simple models."""

@@ -1,4 +1,10 @@
-"""A tiny cluster: frontends over one control plane, one log for each segment, messages between."""
+"""A tiny cluster of Malachi's frontends for random tests, written independently of the checker.
+
+The frontends share one control plane, and each segment has a single copy. A frontend closes a
+segment (a *roll*) in two steps: it *fences* the copy, which then refuses writes and reports its
+end, and it *seals* the segment by recording that end in the control plane. Batches and the replies
+to fences stay in flight until a test delivers or loses them.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -55,19 +61,23 @@ Sent = TypeVar("Sent")
 
 @dataclass
 class Cluster:
-    """What happens is decided from outside: every method is one step, and `pick` chooses."""
+    """The state of the cluster, with one method for each kind of step.
+
+    All steps take the same two numbers, so that a test can draw them at random. `who` is the index
+    of a frontend, and `pick` makes any other choice, such as which message arrives.
+    """
 
     control: ControlPlane = field(default_factory=ControlPlane)
     fronts: list[Frontend] = field(default_factory=list)
     logs: dict[SegmentId, Log] = field(default_factory=dict)
     batches: list[tuple[int, Dispatch]] = field(default_factory=list)
-    """Planned and not delivered."""
+    """The batches in flight, each with the index of its frontend."""
     answers: list[tuple[int, Answer]] = field(default_factory=list)
-    """Of fences, and not recorded."""
+    """The replies to fences in flight, each with the index of its frontend."""
     views: list[View] = field(default_factory=list)
     """Every view that a refresh may have read, oldest first."""
     installed: dict[int, int] = field(default_factory=dict)
-    """The newest of these when each frontend last installed one."""
+    """For each frontend, the index of the view that was the newest at its last refresh."""
     acknowledged: dict[tuple[RangeId, Offset], str] = field(default_factory=dict)
     queues: dict[bytes, list[str]] = field(default_factory=dict)
     """What was stored of each key, oldest first."""
@@ -83,11 +93,11 @@ class Cluster:
         self.installed[len(self.fronts) - 1] = len(self.views) - 1
 
     def plan(self, who: int, pick: int) -> None:
-        """A client writes one to three records."""
+        """A client produces one to three records, and the frontend sends them off in batches."""
         records: list[Record] = []
-        for place in range(1 + pick % 3):
+        for index in range(1 + pick % 3):
             self.written += 1
-            records.append(record(str(self.written), KEYS[(pick + place) % len(KEYS)]))
+            records.append(record(str(self.written), KEYS[(pick + index) % len(KEYS)]))
         self.fronts[who], reply = produce_plan(self.fronts[who], TOPIC, records, self.control)
         if isinstance(reply, Planned):
             self.batches += [(who, dispatch) for dispatch in reply.dispatches]
@@ -101,10 +111,10 @@ class Cluster:
             match self._append(dispatch):
                 case Appended(last):
                     front = adopt_offsets(front, range_id, segment_id, last)
-                    for back, one in enumerate(reversed(dispatch.records)):
-                        at = (range_id, Offset(last - back))
-                        assert at not in self.acknowledged
-                        self.acknowledged[at] = one.value.decode()
+                    for back, stored in enumerate(reversed(dispatch.records)):
+                        position = (range_id, Offset(last - back))
+                        assert position not in self.acknowledged
+                        self.acknowledged[position] = stored.value.decode()
                 case Sealed(end_offset):
                     front = forget_sealed(front, range_id, segment_id, end_offset)
             self.fronts[who] = front
@@ -122,13 +132,13 @@ class Cluster:
             _taken(self.answers, pick)
 
     def fence(self, who: int, pick: int) -> None:
-        """The fences of the owed rolls are sent, and reach their primaries."""
+        """A frontend fences the segments that it has to roll. The replies stay in flight."""
         retry_after = Millis(pick % 2)
         self.fronts[who], rolls = fences_to_send(self.fronts[who], NOW, retry_after)
         self.answers += [(who, self._fence(roll)) for roll in rolls]
 
     def record(self, _who: int, pick: int) -> None:
-        """The answer to a fence is recorded."""
+        """The reply to a fence reaches its frontend, which seals the segment."""
         for who, (roll, end, size) in _taken(self.answers, pick):
             self.fronts[who], reply = record_fence(
                 self.fronts[who], roll, end, size, NOW, self.control
@@ -137,19 +147,20 @@ class Cluster:
         self._remember()
 
     def roll(self, who: int, _pick: int) -> None:
-        """Every active segment is too old."""
+        """A frontend is told to roll every active segment, as if they were all too old."""
         self.fronts[who] = request_rolls(self.fronts[who], self._active())
 
     def refresh(self, who: int, pick: int) -> None:
-        """A read lands that may be old, but began after the last one was installed.
+        """A frontend installs a snapshot of the metadata, no older than its last refresh.
 
-        Only what took is replayed: a refused command would come true on the read.
+        It then replays its own commands, but only the accepted ones: a refused command might
+        succeed on the older snapshot.
         """
         since = self.installed[who]
         read = since + pick % (len(self.views) - since)
         commands, front = take_journal(self.fronts[who])
-        took = [command for command in commands if command in self.control.took]
-        front = replay_journal(put_cache(front, self.views[read]), took)
+        accepted = [command for command in commands if command in self.control.took]
+        front = replay_journal(put_cache(front, self.views[read]), accepted)
         self.fronts[who] = drop_stale_active_segments(front)
         self.installed[who] = len(self.views) - 1
 
@@ -166,7 +177,7 @@ class Cluster:
         self._remember()
 
     def merge(self, who: int, pick: int) -> None:
-        """An operator merges two ranges: fence, seal, both, and merge."""
+        """An operator fences and seals the active segments of two ranges, and merges the ranges."""
         owned = active_range_ids(self.fronts[who], TOPIC)
         first, second = owned[pick % len(owned)], owned[(pick + 1) % len(owned)]
         if self._close(who, first) and self._close(who, second):
@@ -174,7 +185,7 @@ class Cluster:
         self._remember()
 
     def orphan(self, who: int, pick: int) -> None:
-        """An operator stops between the fence and its record."""
+        """An operator fences a segment, and crashes before it is sealed."""
         owned = active_range_ids(self.fronts[who], TOPIC)
         roll = active_roll(self.fronts[who], owned[pick % len(owned)])
         if roll is not None:
@@ -193,7 +204,7 @@ class Cluster:
         self._remember()
 
     def restart(self, who: int, _pick: int) -> None:
-        """A frontend forgets everything, and recovers; what it sent is on its way."""
+        """A frontend loses its state and its messages in flight, and recovers."""
         options = self.fronts[who].options
         front = frontends.open(
             brokers=options.brokers,
@@ -228,34 +239,38 @@ class Cluster:
         return Eof() if log is None else store.read(log, offset, at_most)
 
     def stored_at(self, range_id: RangeId, offset: Offset) -> str | None:
-        """What the log of the range holds at an offset, below the edge of its segment."""
+        """Return the value at an offset of a range, ignoring records beyond a sealed end."""
         for segment_id, segment in segments_of(self.control.metadata, range_id):
-            for one in self.logs.get(segment_id, Log(Offset(0))).records:
-                above = segment.length is not None and (
+            for stored in self.logs.get(segment_id, Log(Offset(0))).records:
+                is_beyond_seal = segment.length is not None and (
                     offset >= segment.start_offset + segment.length
                 )
-                if one.offset == offset and not above:
-                    return one.value.decode()
+                if stored.offset == offset and not is_beyond_seal:
+                    return stored.value.decode()
         return None
 
     def _append(self, dispatch: Dispatch) -> Appended | Sealed:
+        """Append a batch to its segment's copy, and note the order of each key's values."""
         log = self.logs.get(dispatch.segment_id, Log(dispatch.base_offset))
         self.logs[dispatch.segment_id], reply = store.append(log, dispatch.records)
         if isinstance(reply, Appended):
-            for one in dispatch.records:
-                self.queues.setdefault(one.key or b"", []).append(one.value.decode())
+            for stored in dispatch.records:
+                self.queues.setdefault(stored.key or b"", []).append(stored.value.decode())
         return reply
 
     def _fence(self, roll: Roll) -> Answer:
+        """Fence a segment's copy, which may be empty, and return its reply."""
         log = self.logs.get(roll.segment_id, Log(roll.start_offset))
         self.logs[roll.segment_id], end, size = store.fence(log)
         return roll, end, size
 
     def _fence_again(self, segment_id: SegmentId) -> tuple[Offset, ByteSize]:
+        """Return the end offset and the size of a copy that is already fenced."""
         _, end, size = store.fence(self.logs[segment_id])
         return end, size
 
     def _close(self, who: int, range_id: RangeId) -> bool:
+        """Fence and seal a range's active segment, if it has one. Return False if that fails."""
         roll = active_roll(self.fronts[who], range_id)
         if roll is None:
             return True
@@ -264,10 +279,12 @@ class Cluster:
         return isinstance(reply, Ok)
 
     def _active(self) -> list[tuple[SegmentId, Segment]]:
+        """Return the segments that the control plane lists as active."""
         listed = sorted(self.control.metadata.segments.items())
         return [pair for pair in listed if pair[1].state is State.ACTIVE]
 
     def _recovered(self, front: Frontend) -> Frontend:
+        """Return a frontend that has learned each range's end and next segment number."""
         for range_id, listed in segments_by_range(metadata(front)):
             end, seq = Offset(0), Sequence(0)
             for segment_id, segment in listed:
@@ -279,6 +296,7 @@ class Cluster:
         return front
 
     def _remember(self) -> None:
+        """Keep the control plane's current metadata, for a later refresh to read."""
         if not self.views or self.views[-1] != self.control.view:
             self.views.append(self.control.view)
 
@@ -293,5 +311,5 @@ def segments_by_range(
 
 
 def _taken(waiting: list[Sent], pick: int) -> list[Sent]:
-    """One message, taken off the wire; none where none is on its way."""
+    """Remove one message from those in flight, and return it in a list; [] if there is none."""
     return [waiting.pop(pick % len(waiting))] if waiting else []

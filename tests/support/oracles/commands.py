@@ -1,4 +1,8 @@
-"""Commands for tests of the control plane, in few words, and what it is after them."""
+"""Short ways to write the control plane's commands, for its tests.
+
+For example, `after(create(), register(s(0, 0)))` is the metadata with the topic t, whose range 0
+has an active segment 0.
+"""
 
 from malachi_model.reference.controlplane import Metadata, apply
 from malachi_model.spec.commands import (
@@ -43,36 +47,36 @@ def s(range_seq: int, seq: int, topic: TopicName = T) -> SegmentId:
 
 
 def create(topic: TopicName = T, bits: int = 2) -> CreateTopic:
-    """Make a topic, of four positions if nothing else is said."""
+    """Return the command that creates a topic with `2 ** bits` key positions."""
     return CreateTopic(topic, bits)
 
 
 def register(id_: SegmentId, start: int = 0) -> RegisterSegment:
-    """Open a segment of the range that its id names."""
+    """Return the command that opens a segment at the offset `start`."""
     return RegisterSegment(id_.range_id, id_, (P,), Offset(start))
 
 
 def seal(id_: SegmentId, length: int = 1) -> SealSegment:
-    """Seal a segment at a length."""
+    """Return the command that seals a segment with `length` records."""
     return SealSegment(id_, Count(length), ByteSize(43), Millis(9))
 
 
 def at(*ids: RangeId) -> Positions:
-    """The start of each of these ranges."""
-    return Map[RangeId, CommittedPosition]((one, START) for one in ids)
+    """Return a consumer group's positions at the start of each of these ranges."""
+    return Map[RangeId, CommittedPosition]((range_id, START) for range_id in ids)
 
 
-def after(*told: Command) -> Metadata:
-    """What the control plane is after commands that all succeed."""
+def after(*commands: Command) -> Metadata:
+    """Return the metadata after some commands, which must all succeed."""
     metadata = Metadata()
-    for command in told:
+    for command in commands:
         metadata, reply = apply(metadata, command)
         assert not isinstance(reply, Refusal), (command, reply)
     return metadata
 
 
 def tell(metadata: Metadata, command: Command) -> CommandReply:
-    """What a command is answered; a refusal must have changed nothing."""
+    """Return the reply to a command, and assert that a refusal has changed nothing."""
     changed, reply = apply(metadata, command)
     assert changed == metadata or not isinstance(reply, Refusal)
     return reply

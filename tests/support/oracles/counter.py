@@ -1,11 +1,17 @@
-"""A plain model of one range's counter: what it is after any calls, in numbers alone."""
+"""A second, simpler model of a frontend's offset counter, to compare with the reference.
+
+The counter (`value`) is the next offset that the frontend expects in a range. It rises with each
+planned batch, and is set to a segment's end when that segment is sealed. A segment is just its
+sequence number here. `head` is the one that the frontend writes to, and `owed` is the one that it
+still has to fence and seal.
+"""
 
 from dataclasses import dataclass, field
 
 
 @dataclass
 class Counter:
-    """One frontend whose own view is the control plane, and one range of it."""
+    """The state of one range at a frontend whose metadata is never stale."""
 
     value: int | None = None
     floor: int = 0
@@ -14,7 +20,7 @@ class Counter:
     owed: int | None = None
     starts: dict[int, int] = field(default_factory=dict)
     lengths: dict[int, int] = field(default_factory=dict)
-    """Of the sealed segments; the one that is left is active."""
+    """The length of each sealed segment. A segment with a start and no length is active."""
 
     @property
     def active(self) -> int | None:
@@ -32,24 +38,24 @@ class Counter:
         self.value = (self.value or 0) + count
 
     def adopt(self, seq: int, last: int) -> None:
-        """A primary answered."""
+        """The primary of the segment `seq` has stored a batch that ends at the offset `last`."""
         if self.head == seq:
             self._raise(last + 1)
 
     def refuse(self, seq: int, end: int) -> None:
-        """A primary refused a batch."""
+        """The primary of the segment `seq` refuses a batch, because it is fenced at `end`."""
         if seq in {self.head, self.owed}:
-            self._sit_down(seq, end)
+            self._close_at(seq, end)
 
     def seal(self, seq: int, end: int) -> None:
         """A fence was answered, and its seal is recorded."""
         if seq not in self.starts:
             return
         self.lengths.setdefault(seq, end - self.starts[seq])
-        self._sit_down(seq, self.edge_of(seq))
+        self._close_at(seq, self.edge_of(seq))
 
     def fence(self, seq: int, end: int) -> None:
-        """A fence was answered, and recorded as a roll's."""
+        """A roll's fence is answered. If the segment is not active, only the roll is dropped."""
         if seq in self.starts and seq not in self.lengths:
             self.seal(seq, end)
         elif self.owed == seq:
@@ -64,17 +70,17 @@ class Counter:
         self.refuse(seq, self.edge_of(seq))
 
     def seed(self, offset: int, seq: int) -> None:
-        """A recovery learned the end."""
+        """A recovery has learned the range's end offset, and its next segment number."""
         self._raise(offset)
         self.floor = max(self.floor, seq)
 
     def probe(self, seq: int) -> None:
-        """A recovery learned no end."""
+        """A recovery has learned the next segment number, but not the end offset."""
         self._raise(0)
         self.floor = max(self.floor, seq)
 
     def roll(self) -> None:
-        """The active segment is too old."""
+        """The active segment is too old, so the frontend has to seal it."""
         if self.active is not None:
             self.floor = max(self.floor, self.active + 1)
             self.owed = self.active if self.owed is None else self.owed
@@ -84,16 +90,18 @@ class Counter:
         if self.active is not None:
             self.lengths[self.active] = end - self.starts[self.active]
         if self.head in self.lengths:
-            self._sit_down(self.head, self.edge_of(self.head))
+            self._close_at(self.head, self.edge_of(self.head))
         if self.owed in self.lengths:
             self.owed = None
 
     def _open(self) -> bool:
+        """Adopt the active segment, or else register a new one. Return whether that succeeds."""
         if self.active is not None:
             self.head = self.active
             self._raise(self.starts[self.active])
         else:
             edges = [self.edge_of(seq) for seq in self.lengths]
+            # The control plane refuses a used number, and a start that is not the last end.
             if self.floor in self.starts or (edges and max(edges) != (self.value or 0)):
                 return False
             self.head = self.floor
@@ -101,10 +109,12 @@ class Counter:
         self.floor = max(self.floor, self.head + 1)
         return True
 
-    def _sit_down(self, seq: int, end: int) -> None:
+    def _close_at(self, seq: int, end: int) -> None:
+        """Set the counter to a sealed segment's end, even a lower one, and forget the segment."""
         self.value = end
         self.head = None if self.head == seq else self.head
         self.owed = None if self.owed == seq else self.owed
 
     def _raise(self, least: int) -> None:
+        """Raise the counter to at least this value."""
         self.value = max(self.value or 0, least)

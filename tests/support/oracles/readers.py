@@ -1,4 +1,8 @@
-"""A frontend that reads, and the stored records that it finds."""
+"""Frontends and stored records for the tests of Malachi's read path.
+
+The topic's first range is `ROOT`, which a split divides into `LEFT` and `RIGHT`. A frontend's
+*counter* is the end offset that it knows for a range. A `Shelf` stands in for the stores.
+"""
 
 from dataclasses import replace
 
@@ -49,12 +53,12 @@ CHILD = RangeId(TOPIC, Sequence(3))
 
 
 def by_first_byte(key: bytes | None, keyspace_size: int) -> Position:
-    """A hash that a test can see through."""
+    """Hash a key to its first byte, so that a test can choose the key's range."""
     return Position((key or b"\x00")[0] % keyspace_size)
 
 
 def reader(*commands: Command, **counters: int) -> Frontend:
-    """A frontend that sees what these commands left; its counters by name of range."""
+    """Return a frontend that has the metadata after these commands, and counters as in `root=4`."""
     front = frontend(*commands)
     known = {"root": ROOT, "left": LEFT, "right": RIGHT, "child": CHILD}
     return replace(
@@ -65,7 +69,7 @@ def reader(*commands: Command, **counters: int) -> Frontend:
 
 
 def at(source: int, offset: int) -> Cursor:
-    """A cursor."""
+    """Return a cursor. `source` is an index into the range's ancestors, followed by the range."""
     return Cursor(source, Offset(offset))
 
 
@@ -76,7 +80,7 @@ def consume(
     read_fun: ReadFun,
     range_id: RangeId = ROOT,
 ) -> Page:
-    """A page, which must not be refused."""
+    """Read a page of at most `budget` records, which must not be refused."""
     page = read_consume(front, range_id, cursor, Count(budget), read_fun)
     assert isinstance(page, Page), page
     return page
@@ -103,7 +107,7 @@ THREE = Shelf({S0: stretch(0, 2), S1: stretch(2, 2), S2: stretch(4, 2)})
 
 
 def failing_at(segment_id: SegmentId, shelf: Shelf) -> ReadFun:
-    """A shelf of which one segment cannot be read."""
+    """Return a read function that fails for one segment, and reads the others from `shelf`."""
 
     def answer(broker: Broker, asked: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
         return Failed("away") if asked == segment_id else shelf(broker, asked, offset, at_most)
@@ -114,7 +118,7 @@ def failing_at(segment_id: SegmentId, shelf: Shelf) -> ReadFun:
 def history(
     front: Frontend, range_id: RangeId, budget: int, read_fun: ReadFun
 ) -> list[HistoryPage]:
-    """All pages to the last."""
+    """Read a range and its ancestors to the end, in pages of at most `budget` records."""
     pages: list[HistoryPage] = []
     cursor: HistoryCursor = START
     while cursor != DONE:

@@ -1,4 +1,12 @@
-"""One topic, its ranges and segments, and the effects that a test injects."""
+"""Small values and test doubles for the tests of Malachi's rules.
+
+There is one topic. Its range `ROOT` has the segments `S0` to `S2`, and splits into `LEFT` and
+`RIGHT`. A *view* is a frontend's cached metadata, and a *head* is its cached active segment. It
+*owes a roll* if it still has to fence a segment (stop its writes) and seal it.
+
+The rules do no I/O, and call functions that they are given. `ControlPlane`, `Primary` and `Shelf`
+are such functions, which also record their calls.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -74,7 +82,7 @@ def sealed(segment_id: SegmentId, length: int) -> SealSegment:
 
 
 def view_after(*commands: Command, view: View | None = None) -> View:
-    """The view that commands leave behind, each of which has to take."""
+    """Return the view after some commands, which must all succeed."""
     view = vnodes.single() if view is None else view
     for command in commands:
         view, reply = vnodes.command(view, command, NOW)
@@ -89,7 +97,7 @@ def frontend(
     copies: int = 1,
     min_domains: int | None = None,
 ) -> Frontend:
-    """A frontend that has done nothing yet and sees the topic, and what came after it."""
+    """Return a new frontend whose view has the topic, with these commands applied."""
     return frontends.open(
         brokers=brokers,
         replication_factor=copies,
@@ -100,7 +108,7 @@ def frontend(
 
 
 def head_of(segment_id: SegmentId, start: int = 0, *, tally: int = 0) -> Head:
-    """A cached head on the first broker."""
+    """Return a cached active segment on the broker b1, to which `tally` bytes were sent."""
     return Head(segment_id, Offset(start), ByteSize(tally), (B1,))
 
 
@@ -116,42 +124,42 @@ def fencing_of(segment_id: SegmentId, sent_at: int = 0) -> Fencing:
 
 
 def counting(offset: int, range_id: RangeId = ROOT) -> Map[RangeId, Offset]:
-    """The counter of one range."""
+    """Return a frontend's `offsets`: the next offset that it expects in one range."""
     return Map({range_id: Offset(offset)})
 
 
 def numbering(seq: int, range_id: RangeId = ROOT) -> Map[RangeId, Sequence]:
-    """The sequence floor of one range."""
+    """Return a frontend's `sequences`: the lowest number for a new segment of one range."""
     return Map({range_id: Sequence(seq)})
 
 
 def caching(*heads: Head) -> Map[RangeId, Head]:
-    """The heads of their ranges."""
+    """Return a frontend's `heads`: these active segments, by range."""
     return Map({head.id.range_id: head for head in heads})
 
 
 def owing(*rolls: Roll) -> Map[RangeId, Roll]:
-    """The owed rolls of their ranges."""
+    """Return a frontend's `rolling`: these owed rolls, by range."""
     return Map({roll.range_id: roll for roll in rolls})
 
 
 def awaiting(*fences: Fencing) -> Map[RangeId, Fencing]:
-    """The awaited fences of their ranges."""
+    """Return a frontend's `fencing`: these unanswered fences, by range."""
     return Map({fence.segment_id.range_id: fence for fence in fences})
 
 
 def record(value: str = "v", key: bytes | None = None, offset: int | None = None) -> Record:
-    """A record, stored already where it has an offset."""
+    """Return a record. Only a stored record has an offset."""
     return Record(key, value.encode(), offset=None if offset is None else Offset(offset))
 
 
 def batch(count: int, key: bytes | None = None) -> tuple[Record, ...]:
-    """So many records, none stored yet."""
-    return tuple(record(str(place), key) for place in range(count))
+    """Return `count` new records, with the values "0", "1" and so on."""
+    return tuple(record(str(index), key) for index in range(count))
 
 
 def values_of(records: Iterable[Record]) -> list[str]:
-    """What was written, as text."""
+    """Return the values of some records, as text."""
     return [one.value.decode() for one in records]
 
 
@@ -172,7 +180,12 @@ def answering(reply: CommandReply, answered: View | None = None) -> CommandFun:
 
 @dataclass
 class ControlPlane:
-    """The control plane that frontends share, reached in one of the three modes."""
+    """A control plane that several frontends can share.
+
+    `mode` decides how the sender's view is updated. With "authoritative", the reply brings the real
+    metadata. With "raft", the sender applies the command to its own view. With "memory", that view
+    is the only metadata.
+    """
 
     view: View = field(default_factory=lambda: view_after(CREATE))
     mode: str = "authoritative"
@@ -184,24 +197,24 @@ class ControlPlane:
 
     @property
     def metadata(self) -> Metadata:
-        """All that it knows."""
+        """The metadata of all vnodes together."""
         return vnodes.merged(self.view)
 
     def __call__(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Judge a command, and answer the view that the mode brings back."""
+        """Apply a command, and return the sender's new view and the reply."""
         self.sent.append(command)
         if self.mode == "memory":
             return in_memory(view, command, self.clock)
         decide = authoritative if self.mode == "authoritative" else raft
-        self.view, answered, reply = decide(self.view, view, command, self.clock)
+        self.view, new_view, reply = decide(self.view, view, command, self.clock)
         if not isinstance(reply, Refusal):
             self.took.append(command)
-        return answered, reply
+        return new_view, reply
 
 
 @dataclass
 class Primary:
-    """Answers dispatches in order, and keeps them."""
+    """A primary that gives prepared replies in order, and records the batches that it gets."""
 
     answers: list[ReplicateReply]
     dispatches: list[Dispatch] = field(default_factory=list)
@@ -214,7 +227,7 @@ class Primary:
 
 @dataclass
 class Shelf:
-    """Stored records by segment, and what was asked of them."""
+    """Stands in for all stores: it serves reads from fixed records, and records each request."""
 
     stored: Mapping[SegmentId, tuple[Record, ...]]
     asked: list[tuple[Broker, SegmentId, int, int]] = field(default_factory=list)

@@ -1,4 +1,9 @@
-"""Frontends that write, and primaries and control planes that fail them."""
+"""Frontends in prepared states, and failing test doubles, for the tests of Malachi's write path.
+
+A frontend's *counter* is the next offset that it expects in a range. Its *head* is the active
+segment that it has cached, and the *tally* is the bytes that it has sent there. It *owes a roll* if
+it still has to fence that segment (stop its writes) and seal it.
+"""
 
 from dataclasses import replace
 
@@ -39,12 +44,12 @@ RACES = [SegmentExists(), SegmentOverlap(), ActiveSegmentExists()]
 
 
 def by_first_byte(key: bytes | None, keyspace_size: int) -> Position:
-    """A hash that a test can see through."""
+    """Hash a key to its first byte, so that a test can choose the key's range."""
     return Position((key or b"\x00")[0] % keyspace_size)
 
 
 def transparent(front: Frontend) -> Frontend:
-    """The frontend with keys that name their own position."""
+    """Return the same frontend, but hashing each key to its first byte."""
     return replace(front, options=replace(front.options, position_fun=by_first_byte))
 
 
@@ -70,7 +75,7 @@ def planned(reply: Planned | Refusal) -> Planned:
 
 
 def dispatches(reply: Planned | Refusal) -> list[tuple[Dispatch, int, int]]:
-    """What goes out, with the offsets that each batch was planned at."""
+    """Return each batch of a plan, with its first and its last planned offset."""
     return [(each, each.first, each.last) for each in planned(reply).dispatches]
 
 
@@ -80,7 +85,7 @@ def unsent(dispatch: Dispatch) -> Refusal:
 
 
 def failing_for(range_id: RangeId, control: ControlPlane) -> CommandFun:
-    """The control plane, silent when a segment of one range is registered."""
+    """Return a control plane that times out when a segment of this range is registered."""
 
     def answer(view: View, command: Command) -> tuple[View, CommandReply]:
         if isinstance(command, RegisterSegment) and command.range_id == range_id:
@@ -104,7 +109,7 @@ def roller(counter: int, *, owed: bool = True, start: int = 0) -> Frontend:
 
 
 def busy() -> Frontend:
-    """A frontend that holds something of everything."""
+    """Return a frontend with an entry in each of its tables, to show which ones a call changes."""
     return replace(
         frontend(opened(S0)),
         offsets=counting(9),

@@ -11,6 +11,7 @@ from malachi_model.checker.tools.explorer.server import ExplorerServer
 
 @pytest.fixture(scope="module")
 def server():
+    """The explorer's web server, running in a thread of this process."""
     with ExplorerServer() as running:
         Thread(target=running.serve_forever, daemon=True).start()
         yield running
@@ -19,16 +20,16 @@ def server():
 
 @pytest.fixture
 def page():
-    """A page that must not write on its console, nor ask another host for anything."""
-    chromium, faults = shutil.which("chromium"), []
+    """A browser tab. The test fails if it logs anything, or sends a request to another host."""
+    chromium, logged = shutil.which("chromium"), []
     if chromium is None:
         pytest.skip("needs Chromium: apt install chromium")
     with sync_playwright() as driver:
-        opened, asked = driver.chromium.launch(executable_path=chromium).new_page(), []
-        opened.set_default_timeout(120_000)
-        opened.on("console", lambda message: faults.append(message.text))
-        opened.on("pageerror", lambda error: faults.append(error.message))
-        opened.on("request", lambda request: asked.append(request.url))
-        yield opened
-    assert faults == []
-    assert all(each.startswith(("http://127.0.0.1:", "file:", "data:")) for each in asked)
+        tab, urls = driver.chromium.launch(executable_path=chromium).new_page(), []
+        tab.set_default_timeout(120_000)
+        tab.on("console", lambda message: logged.append(message.text))
+        tab.on("pageerror", lambda error: logged.append(error.message))
+        tab.on("request", lambda request: urls.append(request.url))
+        yield tab
+    assert logged == []
+    assert all(url.startswith(("http://127.0.0.1:", "file:", "data:")) for url in urls)
