@@ -357,6 +357,7 @@ _OF_A_JOB = (
 )
 _OF_A_REPORT = (Case("any job", _COMMON | Varies.RINGS | Varies.PARTS, 0, 1), _SURVEY)
 _ANY_RING = Case("any ring", Varies.RINGS, 1, 1)
+_CROWDED = Case("a crowded topic", Varies.ORDER, 1, 1)
 _OF_A_VNODE = (Case("one range", _ONE_RANGE), Case("any ranges", _ONE_RING, 1), _ANY_RING)
 _OF_A_PRIMARY = (
     Case("no records under way", ALL & ~Varies.FLIGHTS),
@@ -417,6 +418,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
     "a vnode gets OpenSegment": (
         *_OF_AN_OPENING,
         Case("placement", PLACEMENT, 0),
+        _CROWDED,
         Case("absences", Varies.ABSENCES, 0, 1),
         Case("racks and silent brokers", Varies.RACKS | Varies.SILENCE, 0, 1),
     ),
@@ -425,7 +427,7 @@ CASES: Mapping[str, tuple[Case, ...]] = {
         Case("racks", Varies.RACKS | Varies.RANKINGS, 0),
         Case("disputes", Varies.SUSPECTS | Varies.DISPUTES, 0, 1),
     ),
-    "a vnode gets RecordSeal": (*_OF_A_VNODE, Case("a crowded topic", Varies.ORDER, 1, 1)),
+    "a vnode gets RecordSeal": (*_OF_A_VNODE, _CROWDED),
     "a vnode gets Operate": (
         Case("earlier results", _ONE_RING & ~Varies.MERGES & ~Varies.POLICIES, 0),
         Case("one range", _ONE_RANGE & ~Varies.DECISIONS),
