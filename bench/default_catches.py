@@ -53,7 +53,8 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect
 from malachi_model.checker.model.sampling.campaign import ClusterSampler, Tally
 from malachi_model.checker.model.scopes.naming import parse_name
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError

@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 from malachi_model.checker.commands.core.protocols import TARGET
 from malachi_model.checker.model.sampling.near_edit import NearEdit, Trial
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.versions.rule_edits import rule_edit
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched

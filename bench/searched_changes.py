@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from malachi_model.checker.commands.core.check_searches import recorded_states
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched

@@ -20,7 +20,8 @@ from malachi_model.checker.model.defects.seeding import build_without_laws
 from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Level
+from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.support.atomic_files import locked

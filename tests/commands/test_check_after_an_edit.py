@@ -13,7 +13,8 @@ import pytest
 
 from malachi_model.checker.commands.core import check_report, check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scope_levels import Level, Size
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.tools.compare import changed_sizes

@@ -8,7 +8,8 @@ import pytest
 
 from malachi_model.checker.commands.core import check_searches, check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scope_levels import Level, Size
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report import expectations
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit

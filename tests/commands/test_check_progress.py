@@ -9,7 +9,8 @@ import pytest
 from malachi_model.checker.commands.core import check_report, check_run, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.sampling.campaign import Sample, Tally
-from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scope_levels import Level, Size
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report import expectations
 from malachi_model.checker.support.exits import Exit
 from tests.support.fake_clock import MOST_SILENCE, FakeClock

@@ -19,7 +19,8 @@ from malachi_model.checker.model.defects.defects import defect_named
 from malachi_model.checker.model.findings.bugs import BUGS
 from malachi_model.checker.model.findings.findings import finding_named
 from malachi_model.checker.model.scopes import counts
-from malachi_model.checker.model.scopes.scope_types import Level, Scope, Size
+from malachi_model.checker.model.scopes.scope_levels import Level, Size
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
 from malachi_model.checker.search.explore import search

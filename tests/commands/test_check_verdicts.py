@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.core import check_run, check_selection, protocols
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST

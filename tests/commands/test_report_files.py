@@ -7,7 +7,8 @@ import pytest
 from malachi_model.checker.commands.core import check_ci, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, MOST_BYTES
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.report_files import ReportFiles

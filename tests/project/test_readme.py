@@ -22,7 +22,7 @@ from malachi_model.checker.model.findings.bugs import BUGS, HOLES
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.network.invariants import copy_invariants
 from malachi_model.checker.model.scopes import counts
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.report.checklist import PARTS
 from malachi_model.reference.target import store
 

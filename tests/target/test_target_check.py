@@ -10,7 +10,7 @@ from malachi_model.checker.commands.core import check_run, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.defects.target import catalogue
 from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report import expectations
 from malachi_model.checker.support.exits import Exit

@@ -21,7 +21,7 @@ from malachi_model.checker.model.defects.target.seeding import arranged
 from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.sampling import near_edit
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules

@@ -12,7 +12,7 @@ from malachi_model.checker.model.network.random.random_runs import draw_run, pla
 from malachi_model.checker.model.network.random.swarm_runs import play_sampled_seed
 from malachi_model.checker.model.network.simulator.nodes import roles_in
 from malachi_model.checker.model.network.simulator.revisions import FIRST, has_class
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.support.exits import Exit
 from tests.support.branches import LISTED, all_branches_reached
 from tests.support.sampling import sample_and_sweep

@@ -6,7 +6,7 @@ their sizes out of date.
 
 import pytest
 
-from malachi_model.checker.model.scopes.scope_types import Size
+from malachi_model.checker.model.scopes.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.search.explore import search
 

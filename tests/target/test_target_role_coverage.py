@@ -13,7 +13,7 @@ from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
 from malachi_model.checker.model.network.scopes.scope_model import build_model
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.parallel_searches import Searches
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit

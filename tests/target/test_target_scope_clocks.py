@@ -9,7 +9,7 @@ from malachi_model.checker.model.network.scopes.scope_model import build_model
 from malachi_model.checker.model.network.scopes.scope_runs import run_of
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.naming import scope_entries
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.model.scopes.target_scopes import bounds_of
 from malachi_model.checker.search.explore import search

@@ -15,8 +15,9 @@ from malachi_model.checker.model.network.scopes.scope_runs import harm_of, run_o
 from malachi_model.checker.model.network.simulator.nodes import Roles
 from malachi_model.checker.model.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
-from malachi_model.checker.model.scopes.scopes_file import mistakes_in, network_table
 from malachi_model.checker.model.scopes.target_scopes import bounds_of
+from malachi_model.checker.model.scopes.target_settings import network_table
+from malachi_model.checker.model.scopes.validation import mistakes_in
 from malachi_model.checker.search.contract import check_contract
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit

@@ -41,7 +41,7 @@ from malachi_model.checker.model.network.uncut.rounds import CoordinatorSlice
 from malachi_model.checker.model.network.uncut.searching import Attempt, Method
 from malachi_model.checker.model.scopes.generated_scopes import each_pair_once
 from malachi_model.checker.model.scopes.naming import scope_entries
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.model.scopes.target_scopes import bounds_of
 from malachi_model.checker.search.covering.system import members

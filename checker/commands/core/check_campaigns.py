@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.core.protocols import DOCUMENTED, Protocol
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.shards import Shard
 

@@ -41,7 +41,8 @@ from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.counts import may_harm_more, record_counts
 from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.scope_types import Scope, Size
+from malachi_model.checker.model.scopes.scope_levels import Size
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.explore import search

@@ -7,7 +7,8 @@ from functools import partial
 from malachi_model.checker.commands.core.protocols import chosen_protocol
 from malachi_model.checker.model.scopes import naming
 from malachi_model.checker.model.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     ALL_SCOPES,
     IN_FILE,

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.calls.repairs import REPAIRS, protocol_adjective
 from malachi_model.checker.model.scopes.naming import parse_name, settings_named
-from malachi_model.checker.model.scopes.scope_types import Level, Scope
+from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain

@@ -8,7 +8,7 @@ from malachi_model.checker.model.defects.defects import FAULTS
 from malachi_model.checker.model.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.invariants.bindings import all_invariants
 from malachi_model.checker.model.scopes.naming import is_fixed_script
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

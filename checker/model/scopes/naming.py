@@ -21,12 +21,12 @@ from malachi_model.checker.model.mechanisms.rule_variants import (
 )
 from malachi_model.checker.model.mechanisms.settings import Duty, FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Left, Troubles
-from malachi_model.checker.model.scopes.scopes_file import (
+from malachi_model.checker.model.scopes.malachi_settings import (
     conflicts_in,
-    error_at,
-    mistakes_in,
+    malachi_mistakes,
     read_entries,
 )
+from malachi_model.checker.model.scopes.scopes_file import error_at
 from malachi_model.checker.search.model import Model
 from malachi_model.spec.values import replace
 
@@ -333,7 +333,7 @@ def parse_run(settings: str) -> World | str:
     for key, _, value in (each.partition("=") for each in before.split(",") if each):
         is_number = re.fullmatch("[0-9]{1,9}", value)
         script[key] = int(value) if is_number else {"True": True, "False": False}.get(value, value)
-    for _, reason in mistakes_in({"world": {"script": script}}):
+    for _, reason in malachi_mistakes({"world": {"script": script}}):
         return reason
     return World(script=Script(**_lists_to_tuples(script))) if steps else "it has no steps"
 

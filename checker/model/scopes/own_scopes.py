@@ -21,10 +21,10 @@ from malachi_model.checker.model.scopes.scopes_file import (
     ScopeError,
     Table,
     error_at,
-    mistakes_in,
     read_entries_of,
 )
 from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
+from malachi_model.checker.model.scopes.validation import mistakes_in
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown

@@ -6,7 +6,8 @@ from typing import Any
 
 from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes_file import error_at, network_table
+from malachi_model.checker.model.scopes.scopes_file import error_at
+from malachi_model.checker.model.scopes.target_settings import network_table
 from malachi_model.checker.search.model import Model, Parts
 
 

@@ -11,7 +11,7 @@ from malachi_model.checker.model.defects.defects import DEFECTS
 from malachi_model.checker.model.findings.bugs import BUGS, FIRST
 from malachi_model.checker.model.findings.findings import FINDINGS
 from malachi_model.checker.model.findings.plan import PLAN
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg

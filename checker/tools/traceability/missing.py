@@ -10,7 +10,7 @@ from malachi_model.checker.model.cluster.cluster import ACTS
 from malachi_model.checker.model.cluster.scripts import LINE, kinds_of_acts
 from malachi_model.checker.model.promises.harm import INVARIANTS
 from malachi_model.checker.model.scopes.naming import parse_name, settings_named
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.citations import ROOT, require_checkout
 from malachi_model.checker.report.endings import (

@@ -27,7 +27,7 @@ from malachi_model.checker.model.scopes.naming import (
     settings_named,
     with_repairs,
 )
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.errors import ModelError

@@ -6,7 +6,7 @@ from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import model_with
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.naming import tolerated_findings
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from testbed.defects.interactions import HARMFUL, replay_keeps_only_the_last_commit_of_a_group

@@ -13,6 +13,7 @@ from malachi_model.checker.model.cluster.settings import Script
 from malachi_model.checker.model.mechanisms.settings import World
 from malachi_model.checker.model.scopes import scopes_file
 from malachi_model.checker.model.scopes.building import build_model, reject_impossible_faults
+from malachi_model.checker.model.scopes.malachi_settings import read_entries
 from malachi_model.checker.model.scopes.naming import settings_by_name
 from malachi_model.checker.support.exits import Exit, error_line
 from malachi_model.checker.support.wording import DataFileError
@@ -28,7 +29,7 @@ def built(tmp_path, monkeypatch):
 
     def build(text):
         file.write_bytes(text.encode())
-        script = Script(**scopes_file.read_entries()["mine"]["world"]["script"])
+        script = Script(**read_entries()["mine"]["world"]["script"])
         model = build_model("mine", World(script=script), RAFT)
         reject_impossible_faults("mine", World(script=script), RAFT)
         return model

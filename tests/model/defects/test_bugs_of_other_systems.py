@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.model.defects.harms import HARMS
 from malachi_model.checker.model.defects.seeding import judged_by
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.versions.patching import code_patches, patched

@@ -13,7 +13,7 @@ from malachi_model.checker.model.mechanisms.settings import FaultKind, World
 from malachi_model.checker.model.mechanisms.variables import Answered, Failed, Held, Reading
 from malachi_model.checker.model.scopes.building import build_model
 from malachi_model.checker.model.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scope_types import Size
+from malachi_model.checker.model.scopes.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.defects.harms import CLIENT_SCOPES
 from malachi_model.checker.model.sampling import drawing
 from malachi_model.checker.model.sampling.campaign import Sample
-from malachi_model.checker.model.scopes.scope_types import Level
+from malachi_model.checker.model.scopes.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from tests.support.branches import LISTED, all_branches_reached, missed_branches

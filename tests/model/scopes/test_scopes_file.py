@@ -5,6 +5,8 @@ from functools import cache
 import pytest
 
 from malachi_model.checker.model.scopes import naming, scopes, scopes_file
+from malachi_model.checker.model.scopes.malachi_settings import read_entries
+from malachi_model.checker.model.scopes.validation import mistakes_in
 from malachi_model.checker.support.wording import DataFileError
 
 
@@ -34,13 +36,23 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golde
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
     monkeypatch.setattr(naming, "settings_by_name", cache(naming.settings_by_name.__wrapped__))
-    monkeypatch.setattr(naming, "_entries_for_models", scopes_file.read_entries)
+    monkeypatch.setattr(naming, "_entries_for_models", read_entries)
     for module in (naming, scopes):
-        monkeypatch.setattr(module, "scope_entries", scopes_file.read_entries)
+        monkeypatch.setattr(module, "scope_entries", read_entries)
 
     with golden.raises("check", DataFileError, "scopes.toml:4"):
         [each.build() for each in scopes.listed_scopes()]
 
 
 def test_a_scope_is_not_left_out_of_the_check_for_lack_of_a_sentence():
-    assert "`sentence`" in next(scopes_file.mistakes_in({"level": "quick"}))[1]
+    assert "`sentence`" in next(mistakes_in({"level": "quick"}))[1]
+
+
+def test_a_mistake_in_a_listed_scope_of_the_target_has_its_place(tmp_path, monkeypatch):
+    file = tmp_path / "scopes.toml"
+    file.write_text('[mine]\nsentence = "first"\nnetwork.brokers = 0\n', "utf-8")
+    monkeypatch.setattr(scopes_file, "_file", lambda: file)
+    monkeypatch.setattr(scopes, "scope_entries", read_entries)
+
+    with pytest.raises(DataFileError, match=r"scopes\.toml:3: in mine, `brokers`"):
+        list(scopes.listed_scopes(is_target=True))
