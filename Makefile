@@ -64,8 +64,8 @@ format: $(READY) ## let ruff write the layout
 	$(BIN)/ruff check --fix .
 
 bench: $(READY) ## time replay and search, then race FenceCore against TLC, SPIN, Rumur and others
-	$(BIN)/python -m bench.speed
-	$(BIN)/python -m bench.race $(RACE)
+	$(BIN)/python -m bench.speed.replay_and_search
+	$(BIN)/python -m bench.peers.race $(RACE)
 
 clean: ## remove what setup and the tools made
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis build dist

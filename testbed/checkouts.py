@@ -62,7 +62,7 @@ class Checkout:
 
 def reported_faults(root: Path) -> Iterator[tuple[dict[str, str], str, int, str]]:
     """Each reported fault that a scope notices, with its file, its line and the file's new text."""
-    listed = tomllib.loads((ROOT / "tests/data/reported_faults.toml").read_text("utf-8"))
+    listed = tomllib.loads((ROOT / "tests/data/reported_bugs.toml").read_text("utf-8"))
     for fault in (each for each in listed["fault"] if "scope" in each):
         module, function = fault["function"].split(":")
         name = f"reference/{module}.py"

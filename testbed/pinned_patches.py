@@ -35,7 +35,7 @@ DESIGN_CHANGES = ROOT / "tests/data/design_changes"
 LOSSY_EDITS = ROOT / "tests/data/lossy_edits"
 REFACTORINGS = ROOT / "tests/data/refactorings"
 REVISION_AT = {"b518dc47": 2, "13602e7d": 3, "15437a1e": 3}
-TERMS = "checker/model/network/invariants/terms.py"
+TERMS = "checker/model/target/invariants/terms.py"
 Rules = Mapping[str, str]
 """The text of each module, by its path in `reference`."""
 

@@ -10,16 +10,16 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.cluster.open_search import OpenSpace
-from malachi_model.checker.model.cluster.space import Option
-from malachi_model.checker.model.cluster.state import Callers, Disks, Task
-from malachi_model.checker.model.cluster.stepping import Node, Stepper
-from malachi_model.checker.model.scopes.naming import rules_of, settings_named
-from malachi_model.checker.prove.durability import invariant
-from malachi_model.checker.prove.durability.invariant import NO_COPY, BrokerCopy, Lifetime
-from malachi_model.checker.prove.durability.scenes import precondition_of
-from malachi_model.checker.prove.durability.symbols import broker_number, broker_numbers, entry_of
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.space import Option
+from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Task
+from malachi_model.checker.model.malachi.cluster.stepping import Node, Stepper
+from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
+from malachi_model.checker.prove.repaired import invariant
+from malachi_model.checker.prove.repaired.invariant import NO_COPY, BrokerCopy, Lifetime
+from malachi_model.checker.prove.repaired.scenes import precondition_of
+from malachi_model.checker.prove.repaired.symbols import broker_number, broker_numbers, entry_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec.commands import DeleteSegment, SealSegment, SetSegmentReplicas

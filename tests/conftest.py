@@ -16,11 +16,15 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from malachi_model.checker.versions import edits
-from tests.support.ordering import rank_by_changes
-from tests.support.plain_rules import import_rules_as_written
-from tests.support.sampling import mark_cases
+from tests.support.harness.ordering import rank_by_changes
+from tests.support.harness.plain_rules import import_rules_as_written
+from tests.support.harness.sampling import mark_cases
 
-pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.golden_files"]
+pytest_plugins = [
+    "pytester",
+    "tests.support.harness.ci_options",
+    "tests.support.harness.golden_files",
+]
 
 import_rules_as_written()
 settings.register_profile(
@@ -53,7 +57,7 @@ def as_in_the_foreground() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def without_random_runs() -> Iterator[None]:
     """A `check` in this process plays no random runs, unless a test asks for some."""
-    from malachi_model.checker.commands.core import check_run  # noqa: PLC0415 - imports the rules
+    from malachi_model.checker.commands.core.checking import check_run  # noqa: PLC0415 - imports the rules
 
     none = dict.fromkeys(check_run.RUNS, 0)
     with patch.dict(check_run.RUNS, none), patch.dict(check_run.TARGET_RUNS, none):

@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 from malachi_model.checker.commands import manual
 from malachi_model.checker.library import api_page
-from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.defects.seeding import build_without_laws
-from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.scopes.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.seeding import build_without_laws
+from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.prove.target.last_proof import LastProof
@@ -30,15 +30,15 @@ from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
 from malachi_model.checker.versions import recorded_rules
-from tests.support.target_chapter import derived_files
+from tests.support.target.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
-FINDINGS_FILE = "checker/model/findings/findings.toml"
-ASSUMPTIONS_FILE = "checker/model/findings/assumptions.toml"
+FINDINGS_FILE = "checker/model/malachi/counterexamples/findings.toml"
+ASSUMPTIONS_FILE = "checker/model/malachi/counterexamples/assumptions.toml"
 NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
-    *(SCOPES_FILE, "checker/model/scopes/layers.txt", "checker/model/scopes/counts.txt"),
+    *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
     *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
 )
 FEW_STATES = 3_000

@@ -1,16 +1,6 @@
-"""Conformance tests: compares a frontend in any language with the reference, over a wire protocol.
+"""Conformance tests, which compare a program in any language with the reference.
 
-A run goes through these modules in turn.
-
-1. `selection` reads the settings and chooses handwritten `scenarios`, random `walks` and
-`selected_walks`. All consist of `steps`.
-
-2. `suite_run` plays each scenario against an adapter, which `pipes_and_sockets` starts. A failure
-is confirmed by a second run, and `shrinking` removes the steps that it does not need.
-
-3. `session` makes the calls of one run, as `messages` of protocol 1. `turns` checks one call,
-message by message, against all `ways` in which the reference allows it to go.
-
-4. `mismatches` describes the first message that is not allowed, and its rule. `known_failures`
-compares failures with the expected ones, and `reports` presents them.
+`frontend` tests a frontend of Malachi, with the handwritten scenarios in `suites`, and `plugin`
+runs that test in pytest. `roles` tests a program in one role of the target protocol. Both talk to
+the program through `transport`. `adapters` has samples and skeletons for users to copy.
 """

@@ -6,13 +6,13 @@ This is the same as `malachi-model conform serve`, but starts faster.
 import argparse
 import sys
 
-from malachi_model.checker.conform.serving import (
+from malachi_model.checker.conform.frontend.stand_ins.serving import (
     collect_garbage_rarely,
     reference_adapter,
     serve,
     serve_socket,
 )
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 from malachi_model.checker.support.wording import DataFileError
@@ -35,9 +35,9 @@ def main() -> None:
     if given.wrong is None:
         adapter = reference_adapter(repairs=repairs)
     else:
-        from malachi_model.checker.conform import faulty  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.conform.frontend.stand_ins import defective  # noqa: PLC0415 - slow to import
 
-        broker = faulty.faulty_broker_named(given.wrong)
+        broker = defective.faulty_broker_named(given.wrong)
         if broker is None:
             parser.error(f"there is no defective frontend {given.wrong}")
         adapter = broker.adapter(repairs)

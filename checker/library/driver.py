@@ -4,8 +4,8 @@ from collections import Counter, deque
 from random import Random
 
 from malachi_model.checker.library.requests import Pending
-from malachi_model.checker.model.network.invariants.judge import Judge
-from malachi_model.checker.model.network.simulator.actions import (
+from malachi_model.checker.model.target.invariants.invariant_checker import Judge
+from malachi_model.checker.model.target.simulator.actions import (
     Action,
     Ask,
     Deliver,
@@ -15,8 +15,8 @@ from malachi_model.checker.model.network.simulator.actions import (
     Interruption,
     MessageId,
 )
-from malachi_model.checker.model.network.simulator.nodes import Layout, Roles
-from malachi_model.checker.model.network.simulator.transport import Network, Played
+from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
+from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import (
     Operate,

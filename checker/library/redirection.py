@@ -14,7 +14,7 @@ from functools import partial, update_wrapper, wraps
 from types import CellType, CodeType, FrameType, FunctionType, ModuleType
 from typing import Any
 
-from malachi_model.checker.model.calls.rules import Function
+from malachi_model.checker.model.malachi.calls.rules import Function
 
 LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
 

@@ -36,7 +36,7 @@ class RequestError(Exception):
         self.may_have_taken_effect = not (refusal.is_definite or is_read)
 
     def __str__(self) -> str:
-        from malachi_model.checker.model.network.wording import operation_text, result_text  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.target.playing.wording import operation_text, result_text  # noqa: PLC0415 - slow to import
 
         operation, refusal = self.args
         if self._is_under_way:

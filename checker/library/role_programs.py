@@ -13,16 +13,16 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
 
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import StartError, start_over_pipes
-from malachi_model.checker.conform.reports.terminal import last_lines
-from malachi_model.checker.conform.roles.cast import Cast
-from malachi_model.checker.conform.roles.monitors import ClauseError
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs
+from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.roles.checking.cast import Cast
+from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.library import arguments
-from malachi_model.checker.model.network.envelopes import RECEIVED
-from malachi_model.checker.model.network.simulator.nodes import Event, Layout, Node, Roles, roles_in
-from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
+from malachi_model.checker.model.target.formats.envelopes import RECEIVED
+from malachi_model.checker.model.target.simulator.nodes import Event, Layout, Node, Roles, roles_in
+from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address

@@ -1,1 +1,5 @@
-"""Runs the functions of the reference on symbolic integers, using the solver Z3."""
+"""The proofs, which run the functions of the reference on symbolic integers and ask Z3.
+
+`documented`, `repaired` and `target` each hold the proof of one protocol, and all three build on
+`engine`. `proof_run` shares their obligations among processes, and caches the results.
+"""

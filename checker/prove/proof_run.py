@@ -22,15 +22,12 @@ from threading import Thread
 from typing import Any
 
 import malachi_model
-from malachi_model.checker.model.calls.rules import REFERENCE, Rules
-from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.mechanisms.formatting import format_one_range
-from malachi_model.checker.model.mechanisms.variables import Copies
-from malachi_model.checker.prove.durability.proof import REPLICAS, prove_step, rules_with
-from malachi_model.checker.prove.edited_branches import EXERCISED, edited_probes, probing_edits
-from malachi_model.checker.prove.obligations import obligations
-from malachi_model.checker.prove.paths import ReplayedDraw, using_draw
-from malachi_model.checker.prove.proving import (
+from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
+from malachi_model.checker.model.malachi.mechanisms.variables import Copies
+from malachi_model.checker.prove.documented.obligations import obligations
+from malachi_model.checker.prove.documented.proving import (
     Attempt,
     Obligation,
     ObligationResult,
@@ -39,10 +36,17 @@ from malachi_model.checker.prove.proving import (
     replay_refuted,
     violated_invariants,
 )
-from malachi_model.checker.prove.readers import LazyText
-from malachi_model.checker.prove.refuting import rules_of
-from malachi_model.checker.prove.solving import QueryWriter
-from malachi_model.checker.prove.stand_ins import AnyRun, symbolic_lengths
+from malachi_model.checker.prove.documented.readers import LazyText
+from malachi_model.checker.prove.documented.refuting import rules_of
+from malachi_model.checker.prove.engine.edited_branches import (
+    EXERCISED,
+    edited_probes,
+    probing_edits,
+)
+from malachi_model.checker.prove.engine.paths import ReplayedDraw, using_draw
+from malachi_model.checker.prove.engine.solving import QueryWriter
+from malachi_model.checker.prove.engine.stand_ins import AnyRun, symbolic_lengths
+from malachi_model.checker.prove.repaired.proof import REPLICAS, prove_step, rules_with
 from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.verdict_cache import VerdictCache

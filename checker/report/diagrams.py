@@ -17,10 +17,10 @@ from subprocess import run
 import networkx as nx
 import pydot
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.model.mechanisms.variables import Copies
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.citations import ROOT, python_files
+from malachi_model.checker.report.lookup.citations import ROOT, python_files
 from malachi_model.checker.search.graph import as_dot, reachable_graph
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError

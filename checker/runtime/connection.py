@@ -4,7 +4,7 @@ import selectors
 import socket
 from contextlib import ExitStack
 
-from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.runtime import wire
 from malachi_model.checker.runtime.wire import Body, Envelope, HostError
 from malachi_model.reference.target import messages as m

@@ -15,8 +15,8 @@ from typing import Literal, TypeVar
 
 import orjson
 
-from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.runtime.database import sync
 from malachi_model.checker.runtime.wire import FULL_CODECS, parse_object
 from malachi_model.checker.support.exits import CommandError

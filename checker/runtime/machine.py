@@ -4,7 +4,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
-from malachi_model.checker.model.network.simulator.nodes import Event, Node
+from malachi_model.checker.model.target.simulator.nodes import Event, Node
 from malachi_model.checker.runtime.storage import DamagedCopyError, Storage
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.target import store, vnode

@@ -14,10 +14,10 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.network.envelopes import RECEIVED
-from malachi_model.checker.model.network.simulator.nodes import Event, Roles
-from malachi_model.checker.model.network.simulator.revisions import LATEST
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.target.formats.envelopes import RECEIVED
+from malachi_model.checker.model.target.simulator.nodes import Event, Roles
+from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.runtime import clients, wire
 from malachi_model.checker.runtime.folders import PLACEHOLDER_DISK, Formation, NodeFolder
 from malachi_model.checker.runtime.links import Link

@@ -8,11 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
-from malachi_model.checker.model.calls.terms import MalformedError, line_excerpt, to_json_line
-from malachi_model.checker.model.network import envelopes
-from malachi_model.checker.model.network.envelopes import Answer, Flush, Init, Input
-from malachi_model.checker.model.network.simulator.nodes import Event
-from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST
+from malachi_model.checker.model.common.terms import MalformedError, line_excerpt, to_json_line
+from malachi_model.checker.model.target.formats import envelopes
+from malachi_model.checker.model.target.formats.envelopes import Answer, Flush, Init, Input
+from malachi_model.checker.model.target.simulator.nodes import Event
+from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST
 from malachi_model.checker.runtime.wire import parse_object
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.target.messages import Sends

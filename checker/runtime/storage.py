@@ -18,8 +18,8 @@ from typing import Any, get_args, get_origin
 
 import orjson
 
-from malachi_model.checker.model.network.codecs import field_types
-from malachi_model.checker.model.network.simulator.nodes import Node
+from malachi_model.checker.model.target.formats.codecs import field_types
+from malachi_model.checker.model.target.simulator.nodes import Node
 from malachi_model.checker.runtime.database import DamageError, Database, sync, verified
 from malachi_model.checker.runtime.wire import CODECS
 from malachi_model.checker.support.exits import CommandError

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.network.cached_codecs import CachedCodecs
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.target.formats.cached_codecs import CachedCodecs
 from malachi_model.reference.target.messages import Message
 from malachi_model.reference.target.values import Address
 

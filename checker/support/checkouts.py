@@ -5,17 +5,24 @@ from contextlib import suppress
 from pathlib import Path
 
 FOLDERS = ("spec", "reference", "checker")
-SCOPED = tuple(f"checker/model/{each}" for each in ("mechanisms", "scopes", "defects", "findings"))
+SCOPED = (
+    *(f"checker/model/malachi/{each}" for each in ("mechanisms", "scopes", "defects")),
+    *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
+    "checker/model/scopes",
+    "checker/model/target/defects",
+)
 """The folders of the scopes, with their steps, defects and findings."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
-CHECKED = ("spec", "reference", "checker/model")
+CHECKED = ("spec", "reference", "checker/model", "checker/generated")
 """The source folders on which a verdict about the protocol depends."""
 FROZEN = "checker/versions/released"
 """The folder with the archive of each earlier revision of the target protocol."""
 DATA = (".py", ".toml", ".md", ".txt")
 """The suffixes of their code, scopes, chapters and recorded numbers."""
 INSTALLED = Path(__file__).resolve().parents[2]
+GENERATED = INSTALLED / "checker/generated"
+"""The folder of the data that commands write."""
 
 
 def has_sources(folder: Path) -> bool:

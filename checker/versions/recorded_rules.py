@@ -33,7 +33,7 @@ from malachi_model.checker.versions.record_format import (
     encode_record,
 )
 
-FILE = "checker/model/findings/recorded_rules.txt"
+FILE = "checker/generated/recorded_rules.txt"
 PATH = INSTALLED / FILE
 ZIP_FILE = "checker/model/findings/recorded_rules.zip"
 """Where earlier releases keep the record.

@@ -6,20 +6,24 @@ from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 
-from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.diagnosis import find_shared_defects
-from malachi_model.checker.conform.faulty import PLAYED_AS, FaultyBroker
-from malachi_model.checker.conform.known_failures import (
+from malachi_model.checker.conform.frontend.reports.summary import group_by_cause
+from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.runner.known_failures import (
     compare_with_known,
     index_entries,
     known_failures_toml,
     read_known,
 )
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.reports.summary import group_by_cause
-from malachi_model.checker.conform.scenarios import shipped_scenarios
-from malachi_model.checker.conform.suite_run import Bench, ScenarioResult, run_scenario
-from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.conform.frontend.runner.suite_run import (
+    Bench,
+    ScenarioResult,
+    run_scenario,
+)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.conform.frontend.stand_ins.defective import PLAYED_AS, FaultyBroker
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
 
 TODAY = date(2027, 1, 1)
 OTHER = {"D02": "ROL-3 ROL-36", "P1": "RDG-9", "P2": "RDG-5", "P5": "RDG-23", "P6": "RDG-36 PRD-30"}

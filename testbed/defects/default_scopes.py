@@ -1,9 +1,9 @@
 """The default scopes in which a seeded fault should show."""
 
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.mechanisms.goals import scope_kind
-from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import parse_name, settings_named
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
+from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from inspect import getsource
 from types import CodeType
 
-from malachi_model.checker.prove.durability.proof import functions_of_reference
+from malachi_model.checker.prove.repaired.proof import functions_of_reference
 from malachi_model.checker.versions.patching import Patch, patched
 from testbed.checkouts import ROOT
 

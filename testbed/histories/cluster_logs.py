@@ -10,17 +10,17 @@ from math import inf
 from random import Random
 from typing import Any
 
-from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.model.calls.environment import ReplicateEffect
-from malachi_model.checker.model.calls.terms import to_json_line
-from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
+from malachi_model.checker.model.common.terms import to_json_line
+from malachi_model.checker.model.malachi.calls.environment import ReplicateEffect
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.anomalies import Anomaly
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.logs.lines import events_from_lines
+from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_format import KINDS
-from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.logs.segment_facts import (
     SegmentFacts,

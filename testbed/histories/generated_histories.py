@@ -7,7 +7,7 @@ from random import Random
 from typing import Any
 
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from testbed.histories import history_oracle

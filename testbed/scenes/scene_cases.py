@@ -8,8 +8,8 @@ import random
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from malachi_model.checker.prove.integers import Atom, value_of
-from malachi_model.checker.prove.paths import (
+from malachi_model.checker.prove.engine.integers import Atom, value_of
+from malachi_model.checker.prove.engine.paths import (
     CodePath,
     Draw,
     ExcludedError,
@@ -18,8 +18,8 @@ from malachi_model.checker.prove.paths import (
     Value,
     using_draw,
 )
-from malachi_model.checker.prove.solving import Clause, Solver, Values
-from malachi_model.checker.prove.stand_ins import symbolic_lengths, with_concrete_integers
+from malachi_model.checker.prove.engine.solving import Clause, Solver, Values
+from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths, with_concrete_integers
 from testbed.scenes.scenes import Scene
 
 Shape = frozenset[tuple[str, int]]

@@ -11,10 +11,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
 
-from malachi_model.checker.model.calls.calls import CALLS, EFFECTS
-from malachi_model.checker.model.mechanisms.variables import BROKERS, RANGE, TOPIC, segment_of
-from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.start_states import any_run
+from malachi_model.checker.model.malachi.calls.calls import CALLS, EFFECTS
+from malachi_model.checker.model.malachi.mechanisms.variables import (
+    BROKERS,
+    RANGE,
+    TOPIC,
+    segment_of,
+)
+from malachi_model.checker.prove.documented.start_states import any_run
+from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends
 from malachi_model.reference.calling import Healing, whole_copies

@@ -6,16 +6,20 @@ from math import sqrt
 from random import Random
 from typing import NamedTuple, Self
 
-from malachi_model.checker.conform.random_values import Walker
-from malachi_model.checker.conform.reported_state import BLANK
-from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.selected_walks import FRONTEND
-from malachi_model.checker.conform.steps import BrokerCall, Step
-from malachi_model.checker.conform.ways import Behaviour, CallInput, run_on_reference
-from malachi_model.checker.model.calls.calls import PROFILES
-from malachi_model.checker.model.calls.environment import Backend
-from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.rules import Profile
+from malachi_model.checker.conform.frontend.checking.behaviours import (
+    Behaviour,
+    CallInput,
+    run_on_reference,
+)
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.frontend.scenarios.random_values import Walker
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
+from malachi_model.checker.conform.transport.reported_state import BLANK
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.rules import Profile
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import RangeId
 from testbed.walks.conditions import Visit

@@ -1,7 +1,7 @@
 """The benchmark that plays random runs at each step of the repair plan."""
 
-from bench import plan_steps
-from malachi_model.checker.model.sampling.campaign import ClusterSampler
+from bench.cross_checks import plan_steps
+from malachi_model.checker.model.parallel.campaign import ClusterSampler
 
 
 def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):

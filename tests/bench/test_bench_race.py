@@ -10,8 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from bench import race
-from bench.peers import pythons, rumur, spin, tlc
+from bench.peers import pythons, race, rumur, spin, tlc
 from bench.peers.entrant import Entrant
 from bench.peers.fencecore import INVARIANTS, Size
 from bench.peers.figures import FIGURES, Counts, disagreement

@@ -4,11 +4,11 @@ from functools import partial
 
 import pytest
 
-from bench.survivor_gaps import short_run_that_kills
+from bench.generators.survivor_gaps import short_run_that_kills
 from malachi_model.checker.conform.roles.trials import play_saved
-from malachi_model.checker.model.network.playing.stage import Stage, small_layout
-from malachi_model.checker.model.network.random.random_runs import Run
-from malachi_model.checker.model.network.simulator.actions import Stop
+from malachi_model.checker.model.target.playing.stage import Stage, small_layout
+from malachi_model.checker.model.target.random.random_runs import Run
+from malachi_model.checker.model.target.simulator.actions import Stop
 from malachi_model.checker.tools.mutants.mutants import mutants_of
 from testbed.mutants.role_mutants import FOLDER, MutatedRole
 

@@ -6,17 +6,17 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_selection
+from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.exits import Exit
-from tests.support.schemas import validator
-from tests.support.search_models import below, counters
-from tests.support.toy_models import diners, locked_box, relay
-from tests.support.verdict_blocks import before_the_verdict
+from tests.support.outputs.schemas import validator
+from tests.support.outputs.verdict_blocks import before_the_verdict
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import diners, locked_box, relay
 
 
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:

@@ -14,14 +14,14 @@ import pytest
 
 from malachi_model.checker.commands import entry
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes import parallel_searches
+from malachi_model.checker.model.parallel import parallel_searches
 from malachi_model.checker.search.breadth_first import search as plain_search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support import processes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
-from tests.support.verdict_blocks import verdict_block
+from tests.support.outputs.verdict_blocks import verdict_block
 
 SMALL, LARGE = "fencecore-2-1-1", "fencecore-2-3-2"
 LONG_AFTER_THE_START = 2.5

@@ -9,7 +9,7 @@ import pytest
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.commands.options import seconds, size
 from malachi_model.checker.conform import suites
-from malachi_model.checker.prove.solving import Solver
+from malachi_model.checker.prove.engine.solving import Solver
 from malachi_model.checker.support.exits import Exit
 
 LONG = "x" * 5_000

@@ -9,7 +9,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, SCOPES, TARGET_SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 
 def test_a_scope_is_marked_with_the_options_that_it_goes_with(

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.report.spec_lookup import (
+from malachi_model.checker.report.lookup.spec_lookup import (
     UnknownNameError,
     find,
     find_all,
@@ -19,8 +19,8 @@ from malachi_model.checker.report.spec_lookup import (
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.clauses import clause_of, clauses
 from malachi_model.spec.replies import Refusal
-from tests.spec.test_spec_clauses import FUNCTIONS
-from tests.support.schemas import validator
+from tests.spec.test_spec_rules import FUNCTIONS
+from tests.support.outputs.schemas import validator
 
 
 @pytest.mark.parametrize("name", sorted(FUNCTIONS))

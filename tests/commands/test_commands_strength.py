@@ -8,14 +8,14 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs.strength import DefectComparison
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.prove import refuting as strength
-from malachi_model.checker.prove.refuting import REFUTED
-from malachi_model.checker.report.expectations import RecordResult, expectation_of
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.prove.documented import refuting as strength
+from malachi_model.checker.prove.documented.refuting import REFUTED
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, expectation_of
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.support.exits import Exit
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 D09 = next(each for each in DEFECTS if each.name == "D09")
 D34 = next(each for each in DEFECTS if each.name == "D34")

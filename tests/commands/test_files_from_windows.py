@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.configuration import read_configuration
+from malachi_model.checker.conform.frontend.runner.configuration import read_configuration
 from malachi_model.checker.support.exits import Exit
-from tests.support.recordings import path_of
+from tests.support.cases.recordings import path_of
 
 DATA = Path(__file__).parents[1] / "data"
 KNOWN = """# Grüße

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_ci, check_selection
+from malachi_model.checker.commands.core.checking import check_ci, check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, MOST_BYTES
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.conform.frontend.reports.markdown import ANNOTATIONS, MOST_BYTES
+from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.report_files import ReportFiles
-from tests.support.junit_files import is_red, schema_errors
-from tests.support.search_models import below, counters
+from tests.support.outputs.junit_files import is_red, schema_errors
+from tests.support.searches.search_models import below, counters
 
 SMALL = "fencecore-1-1-1"
 
@@ -72,7 +72,9 @@ def test_a_rule_that_exits_does_not_choose_the_exit_code(monkeypatch):
         raise SystemExit(0)
 
     monkeypatch.setattr(check_selection, "SCOPES", (Scope("toy", "", build, level=Level.QUICK),))
-    monkeypatch.setattr("malachi_model.checker.report.expectations.expected_records", list)
+    monkeypatch.setattr(
+        "malachi_model.checker.report.malachi.bugs.expectations.expected_records", list
+    )
 
     assert run(["check"]) != Exit.OK
 

@@ -8,7 +8,7 @@ from malachi_model import Cluster, Policy, RetentionPolicy, Roles
 from malachi_model.reference.target import brokers, closing, store
 from malachi_model.spec.maps import Map
 from testbed import target_costs
-from tests.support.unguarded_roles import deliver_all, roles_with, ship_each_time
+from tests.support.target.unguarded_roles import deliver_all, roles_with, ship_each_time
 
 SIZE = 30
 

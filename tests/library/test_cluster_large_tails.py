@@ -4,7 +4,7 @@ import pytest
 
 from malachi_model import Cluster, Roles
 from malachi_model.reference.target.messages import Roll, Tail
-from tests.support.unguarded_roles import roles_with, ship_each_time
+from tests.support.target.unguarded_roles import roles_with, ship_each_time
 
 VALUES = [b"first", b"x" * 1000]
 

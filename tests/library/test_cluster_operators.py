@@ -15,7 +15,7 @@ from malachi_model import (
     RetentionPolicy,
 )
 from malachi_model.reference.target.messages import AddBroker, Obstacle, Reason
-from tests.support.unguarded_roles import deliver_all
+from tests.support.target.unguarded_roles import deliver_all
 
 KEYS = [b"%d" % number for number in range(8)]
 

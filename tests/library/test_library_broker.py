@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model import Backend, Broker, Record, RequestError
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.spec.commands import CreateTopic, DeleteTopic, SealTopic, SetSegmentReplicas
 from malachi_model.spec.replies import Appended, Failed, Records, Sealed
 from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, SegmentId

@@ -16,7 +16,7 @@ import pytest
 import malachi_model
 from malachi_model.checker.library import api_page
 from tests.project.test_docs import DOCS, blocks_of, is_shown
-from tests.support.installs import PLAIN, environment, run_there, variables, wheel
+from tests.support.harness.installs import PLAIN, environment, run_there, variables, wheel
 
 PAGES = ("guides/python.md", "guides/python-checks.md", "reference/python-library.md")
 BLOCKS = [block for page in PAGES for block in blocks_of(DOCS / page)]

@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model import Cluster, FunctionError, RequestError, Roles, check
 from malachi_model.checker.library.older_functions import NEW_DUTIES
-from malachi_model.checker.model.network.simulator.revisions import frozen
+from malachi_model.checker.model.target.simulator.revisions import frozen
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import placement, store
 from malachi_model.spec.vocabulary import Cursor

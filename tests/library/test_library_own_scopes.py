@@ -10,8 +10,8 @@ import pytest
 
 from malachi_model import Roles, check
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.network.scopes.ghosts import SAFETY
-from malachi_model.checker.model.scopes import idle_faults
+from malachi_model.checker.model.malachi.scopes import idle_faults
+from malachi_model.checker.model.target.scopes.history_variables import SAFETY
 from malachi_model.checker.support.exits import Exit
 
 NETWORK = "[mine.network]\nbrokers = 1\nreplicas = 1\n"

@@ -17,11 +17,11 @@ import pytest
 from malachi_model.checker.commands.core import run_and_replay
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.file_kinds import detect_input
+from malachi_model.checker.observe.inputs.pipes import CallbackStream
 from malachi_model.checker.observe.logs.lines import events_from_lines
 from malachi_model.checker.observe.logs.log_report import LogReport
-from malachi_model.checker.observe.pipes import CallbackStream
 from malachi_model.checker.support.exits import CommandError, Exit
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 DATA = Path(__file__).parents[1] / "data"
 CASE = DATA / "cases" / "defects" / "D02.toml"

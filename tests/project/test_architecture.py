@@ -129,7 +129,7 @@ def test_only_one_module_inserts_probes() -> None:
     assert rewriters == REWRITERS.keys(), "choose branches, and give them to `insert_probes`"
 
 
-CORE = ("support", "versions", "search", "model", "report")
+CORE = ("generated", "support", "versions", "search", "model", "report")
 
 
 def allowed(table: int) -> dict[str, set[str]]:

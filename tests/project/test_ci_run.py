@@ -191,7 +191,7 @@ def test_pytest_lists_its_failures_so_that_a_shell_can_repeat_them(pytester, mon
         "def test_fails(it): assert not it\ndef test_errs(missing): pass"
     )
 
-    pytester.runpytest("-p", "tests.support.ci_options", "--list-failures=failed")
+    pytester.runpytest("-p", "tests.support.harness.ci_options", "--list-failures=failed")
 
     listed = shlex.split((pytester.path / "failed").read_text())
     assert listed == ["test_a.py::test_errs", "test_a.py::test_fails[a - $b]"]

@@ -292,7 +292,7 @@ def missing_paths(text: str) -> Iterator[str]:
     prose = BLOCK.sub("", text)
     examples = " ".join(found[0] for found in BLOCK.finditer(text))
     inner = {each.name for each in (ROOT / "checker").glob("**/") if each.name != "__pycache__"}
-    benchmarks = [f"bench/{each}.py" for each in re.findall(r"\bbench\.(\w+)", prose)]
+    benchmarks = [f"{it.replace('.', '/')}.py" for it in re.findall(r"\bbench(?:\.\w+)+", prose)]
     for path in re.findall(r"`([\w./*-]+)`", prose) + benchmarks:
         first, slash, _ = path.partition("/")
         is_bare = path.endswith(".py") and path not in examples and f"/{path}`" not in prose
@@ -315,7 +315,7 @@ def test_the_paths_that_a_page_names_exist(page: Path) -> None:
         ("`tests/test_docs.py`", True),
         ("`tests/reference/test_CHAPTER.py`", False),
         ("`tests/test_CHAPTER_laws.py`", True),
-        ("`model/network/`", False),
+        ("`model/target/`", False),
         ("`model/gone/`", True),
         ("`gone.py`", True),
         ("`python -m bench.gone`", True),

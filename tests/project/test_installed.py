@@ -12,7 +12,7 @@ from malachi_model.checker.commands.main import cli
 from malachi_model.checker.support.exits import Exit
 from testbed.releases import DATA, unpack
 from tests.commands.test_every_command import KNOWN, LAW, PLACES, RUNS, SCENARIO, SMALL, names_in
-from tests.support.installs import PLAIN, ROOT, environment, run_there, variables
+from tests.support.harness.installs import PLAIN, ROOT, environment, run_there, variables
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from malachi_model.checker.search.compiled.memory import HUGE, WORD, Block
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import cgroups, processes
 from tests import conftest
-from tests.support.search_models import counters
+from tests.support.searches.search_models import counters
 
 V1 = "cpu/docker/1/cpu.cfs_quota_us", "cpu/docker/1/cpu.cfs_period_us"
 JOINED = "cpu,cpuacct/cpu.cfs_quota_us", "cpu,cpuacct/cpu.cfs_period_us"

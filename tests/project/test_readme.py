@@ -10,20 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.core import check_table
-from malachi_model.checker.commands.core.check_progress import plan_line
-from malachi_model.checker.commands.core.check_selection import scopes_named
-from malachi_model.checker.commands.core.check_summary import LOSSES, holes_causing
-from malachi_model.checker.commands.core.protocols import DOCUMENTED, PROTOCOLS, TARGET
+from malachi_model.checker.commands.core.checking import check_table
+from malachi_model.checker.commands.core.checking.check_progress import plan_line
+from malachi_model.checker.commands.core.checking.check_selection import scopes_named
+from malachi_model.checker.commands.core.checking.check_summary import LOSSES, holes_causing
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, TARGET
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.findings.bugs import BUGS, HOLES
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.network.invariants import copy_invariants
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
 from malachi_model.checker.model.scopes import counts
-from malachi_model.checker.model.scopes.scope_levels import Level
-from malachi_model.checker.report.checklist import PARTS
+from malachi_model.checker.model.target.invariants import copy_invariants
+from malachi_model.checker.report.malachi.bugs.checklist import PARTS
 from malachi_model.reference.target import store
 
 ROOT = Path(__file__).resolve().parents[2]

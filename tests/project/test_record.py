@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.model.calls.unread_fields import names_read
-from malachi_model.checker.model.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.calls.unread_fields import names_read
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
 from tests import record
 from tests.record import ROOT, RefusedError, figures, record_figures, with_states
 

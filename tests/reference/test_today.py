@@ -2,11 +2,11 @@
 
 import pytest
 
-from malachi_model.checker.model.calls.rules import RAFT
-from malachi_model.checker.model.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.cluster.ordered import RunStep
-from malachi_model.checker.model.cluster.settings import Script
-from malachi_model.checker.model.sampling.player import Player
+from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
+from malachi_model.checker.model.malachi.cluster.ordered import RunStep
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.reference import calling, ranges, reading, refreshing, repairs, rolling, today
 from malachi_model.spec.commands import CommitOffset, DeleteSegment, ReplaceSegmentReplicas
 from malachi_model.spec.maps import Map

@@ -10,8 +10,8 @@ import networkx as nx
 import pytest
 from playwright.sync_api import sync_playwright
 
-from malachi_model.checker.model.findings.bugs import HOLES
-from malachi_model.checker.model.findings.today import status_of
+from malachi_model.checker.model.malachi.bugs.bugs import HOLES
+from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.diagrams import (
     GraphDrawing,
     NoRendererError,
@@ -20,12 +20,12 @@ from malachi_model.checker.report.diagrams import (
     drawings,
     render_svg,
 )
-from malachi_model.checker.report.sequence_diagrams import (
+from malachi_model.checker.report.malachi.bugs.stories import FieldRow, Story, state_tables, stories
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     SequenceDiagram,
     sequence_svg,
 )
-from malachi_model.checker.report.shown_steps import Message, ShownStep
-from malachi_model.checker.report.stories import FieldRow, Story, state_tables, stories
+from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
 from malachi_model.checker.search.report import LawReport, Move, Trace
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from testbed import screenshots
@@ -123,7 +123,7 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
 
 
 def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
-    """Run `python -m bench.picture`, and commit what it writes."""
+    """Run `python -m bench.generators.picture`, and commit what it writes."""
     png, shown = screenshots.FILE.read_bytes(), screenshots.screen()
 
     assert png[screenshots.HEADER :].startswith(screenshots.mark(shown))
@@ -132,7 +132,7 @@ def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invar
 
 
 def test_the_picture_of_the_target_is_small_and_not_stale() -> None:
-    """Run `python -m bench.picture`, and commit what it writes."""
+    """Run `python -m bench.generators.picture`, and commit what it writes."""
     png = screenshots.TARGET_FILE.read_bytes()
 
     assert png[screenshots.HEADER :].startswith(screenshots.mark(screenshots.target_screen()))

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.network.codecs import BRIEF, field_types
-from malachi_model.checker.model.network.simulator.nodes import Roles, crashed
+from malachi_model.checker.model.target.formats.codecs import BRIEF, field_types
+from malachi_model.checker.model.target.simulator.nodes import Roles, crashed
 from malachi_model.checker.runtime import database
 from malachi_model.checker.runtime.machine import Machine, first_state
 from malachi_model.checker.runtime.storage import Storage, StoredList

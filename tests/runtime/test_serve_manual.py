@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.installs import PLAIN, environment, variables
+from tests.support.harness.installs import PLAIN, environment, variables
 
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.contract import clone, nested_types, why_mutable
@@ -25,8 +25,8 @@ from malachi_model.checker.search.model import (
 )
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.spec.maps import Map
-from tests.support.search_models import counters
-from tests.support.toy_models import diners, locked_box, relay
+from tests.support.searches.search_models import counters
+from tests.support.searches.toy_models import diners, locked_box, relay
 
 
 @dataclass

@@ -14,15 +14,15 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search import checkpoints as fingerprints
 from malachi_model.checker.search.checkpoints import STATE, read_checkpoint, rules_hash
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import CheckpointError
-from tests.support.sampling import sample_and_sweep
-from tests.support.search_models import below, counters
+from tests.support.harness.sampling import sample_and_sweep
+from tests.support.searches.search_models import below, counters
 
 SIZE = (2, 3, 1)
 WHOLE = (79_149, 411_228, 31)
@@ -73,7 +73,7 @@ def test_a_trace_is_the_same_after_a_stop(tmp_path: Path) -> None:
 RUN = """
 import sys
 from pathlib import Path
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.checkpoints import Keeper
 from malachi_model.checker.search.explore import Options, search
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.scopes.scopes import scope_named
-from tests.support.sampling import sample_and_sweep
+from tests.support.harness.sampling import sample_and_sweep
 
 pytestmark = pytest.mark.slow
 

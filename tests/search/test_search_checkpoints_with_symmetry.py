@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import CheckpointError
 from tests.search.test_search_symmetry import painted, trio
-from tests.support.sampling import sample_and_sweep
+from tests.support.harness.sampling import sample_and_sweep
 
 OPTIONS = Options(engine="compiled", plain_states=100, checkpoint_seconds=0.0, symmetry=True)
 
@@ -62,7 +62,7 @@ KILLED = """
 import os, signal, sys
 from dataclasses import replace
 from pathlib import Path
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 from tests.search.test_search_checkpoints_with_symmetry import kept, timeless
 

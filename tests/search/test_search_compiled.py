@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search import evaluation
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.compiled import kernels, machinecode
@@ -20,7 +20,7 @@ from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Report
-from tests.support.search_models import below, counters
+from tests.support.searches.search_models import below, counters
 
 PLAIN = Options(engine="plain")
 
@@ -239,7 +239,7 @@ def test_a_search_in_machine_code_stops_at_its_limits() -> None:
 
 IMPORTED = """
 import sys
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 assert search(fencecore(2, 1, 1)).states == 2_857
 print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
@@ -358,10 +358,10 @@ def test_a_changed_callee_changes_the_hash_of_the_machine_code(
 
 TOLD = """
 import sys
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 options = Options(engine="compiled", plain_states=20, workers=int(sys.argv[1]))
 report = search(fencecore(2, 2, 2, has_defect=True), options=options)
 print(report.engine, report.states, report.transitions, report.rule_calls)

@@ -28,8 +28,8 @@ from malachi_model.checker.search.model import (
 from malachi_model.checker.search.simulation import simulate
 from malachi_model.checker.search.state_graph import build_graph
 from malachi_model.checker.support.errors import ModelError
-from tests.support.search_models import below, counters
-from tests.support.toy_models import relay
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import relay
 
 ROOT = Path(__file__).resolve().parents[2]
 ENTRIES: dict[str, Callable[[Model], object]] = {
@@ -337,7 +337,7 @@ def searched_with_address_space(beyond: int) -> str:
     script = (
         "import resource\n"
         "from pathlib import Path\n"
-        "from malachi_model.checker.model.mechanisms.fencecore import fencecore\n"
+        "from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore\n"
         "from malachi_model.checker.search.explore import Options, search\n"
         "options = Options(engine='compiled', plain_states=9)\n"
         "search(fencecore(2, 1, 1), options=options)\n"

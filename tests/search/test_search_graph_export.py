@@ -11,9 +11,9 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
-from malachi_model.checker.commands.core import check_selection
+from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.graph import (
@@ -32,9 +32,9 @@ from malachi_model.checker.search.graph import (
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit
-from tests.support.schemas import validator
-from tests.support.search_models import below, counters
-from tests.support.toy_models import diners, relay
+from tests.support.outputs.schemas import validator
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import diners, relay
 
 
 def edges_of(graph: Graph) -> list[tuple[int, int, str]]:

@@ -9,7 +9,7 @@ from malachi_model.checker.search.contract import check_contract
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Guard, Model
 from malachi_model.checker.support.errors import ModelError
-from tests.support.search_models import counters
+from tests.support.searches.search_models import counters
 
 
 def guarded(guard: Guard | None) -> Model:

@@ -6,15 +6,15 @@ import sys
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Move, Progress, Trace
 from malachi_model.checker.search.traces import confirm_violation
 from malachi_model.checker.support.errors import InternalError, ModelError
-from tests.support.search_models import below, counters
+from tests.support.searches.search_models import below, counters
 
 
 def test_a_search_counts_distinct_states_and_all_transitions() -> None:
@@ -196,9 +196,9 @@ def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:
 
 
 TOLD = """
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 report = search(fencecore(2, 2, 2, has_defect=True))
 print(report.states, report.transitions, report.rule_calls)
 print(format_trace(report.trace))

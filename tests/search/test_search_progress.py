@@ -9,8 +9,8 @@ from itertools import chain, combinations
 import networkx as nx
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search import progress
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Accepting, Model, Outcome, ProgressGoal, Step
@@ -20,8 +20,8 @@ from malachi_model.checker.search.state_graph import build_graph, components, gr
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.errors import InternalError, ModelError
 from malachi_model.checker.support.processes import REQUEST
-from tests.support.search_models import below, counters
-from tests.support.toy_models import diners, locked_box, relay
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import diners, locked_box, relay
 
 
 def told(report: Report) -> str:

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.simulation import (
@@ -20,8 +20,8 @@ from malachi_model.checker.search.simulation import (
 )
 from malachi_model.checker.search.tables import Tables
 from malachi_model.checker.support.errors import ModelError
-from tests.support.search_models import below, counters
-from tests.support.toy_models import diners, relay
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import diners, relay
 
 
 def steps_of(report: WalkReport) -> list[str]:
@@ -201,9 +201,9 @@ def test_a_shrunk_run_is_as_short_as_the_search_says_where_there_is_one_way() ->
 
 
 TOLD = """
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.simulation import simulate
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 report = simulate(fencecore(2, 2, 2, has_defect=True), walks=50, steps=200, seed=5)
 print(report.walks, report.steps, report.walked)
 print(format_trace(report.trace))

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Parts, Step, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import all_shortest_traces
-from tests.support.search_models import below, counters
-from tests.support.toy_models import diners
+from tests.support.searches.search_models import below, counters
+from tests.support.searches.toy_models import diners
 
 
 def first_of(model_trace: Trace | None) -> Trace:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.model import (
     Accepting,
@@ -21,7 +21,7 @@ from malachi_model.checker.search.model import (
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import ModelError
-from tests.support.search_models import counters
+from tests.support.searches.search_models import counters
 
 WHOLE = Options(engine="plain")
 REDUCED = Options(symmetry=True)

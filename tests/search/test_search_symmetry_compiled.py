@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import layout_for
 from malachi_model.checker.search.compiled.machinecode import load_kernels
@@ -18,7 +18,7 @@ from malachi_model.checker.search.model import Goal, Guard, Law, Limit, Model, P
 from malachi_model.checker.search.report import Limits, Report
 from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import CheckpointError, ModelError
-from tests.support.search_models import line
+from tests.support.searches.search_models import line
 
 PLAIN = Options(engine="plain", symmetry=True)
 

@@ -11,7 +11,7 @@ from types import ModuleType
 
 import pytest
 
-from malachi_model.checker.model.scopes import parallel_searches
+from malachi_model.checker.model.parallel import parallel_searches
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.search import verdict_cache
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
@@ -371,7 +371,7 @@ def test_the_key_has_every_file_of_the_engines():
         *(ROOT / "checker/search" / f"{each}.py" for each in ("breadth_first", "progress")),
         *(
             ROOT / "checker/model" / f"{each}.py"
-            for each in ("cluster/searching", "sampling/campaign")
+            for each in ("malachi/cluster/searching", "parallel/campaign")
         ),
     }
 

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 import pytest
 
 from malachi_model.spec.premises import premises
-from tests.support.law_cases import Case
-from tests.support.law_cases_whole import CASES
-from tests.support.weakened_invariants import Law, laws, struck
+from tests.support.invariants.all_cases import CASES
+from tests.support.invariants.invariant_cases import Case
+from tests.support.invariants.weakened_invariants import Law, laws, struck
 
 BY_LAW = {name: [case for case in CASES if case.law.__name__ == name] for name in laws()}
 NO_SEGMENT = "a segment that is not listed is sealed by no step: only mypy needs to be told"

@@ -5,14 +5,18 @@ import re
 import pytest
 
 from malachi_model.checker.model.cases.case_types import Setup
-from malachi_model.checker.model.defects.defects import DEFECTS, UNNUMBERED
-from malachi_model.checker.model.defects.harms import HARMS
-from malachi_model.checker.model.defects.seeding import Defect, judged_by
-from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
-from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.findings import (
+    FINDINGS,
+    Finding,
+    finding_named,
+)
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED
+from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.counts import is_claimed
-from malachi_model.checker.model.scopes.naming import parse_name
+from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
@@ -25,8 +29,8 @@ from malachi_model.spec.laws import recovering as recovering_laws
 from malachi_model.spec.laws import refreshing as refreshing_laws
 from malachi_model.spec.laws import rolling as rolling_laws
 from malachi_model.spec.premises import is_tempting
-from tests.support.shared_searches import report_of
-from tests.support.written_cases import verdict_of
+from tests.support.cases.written_cases import verdict_of
+from tests.support.searches.shared_searches import report_of
 
 COUNTED = [scope for scope in SCOPES if scope.is_counted]
 
@@ -49,7 +53,7 @@ def test_each_unnumbered_defect_is_caught_by_its_invariant(change: Defect) -> No
 
 
 def test_every_fault_is_recorded_in_the_world_of_a_counted_scope() -> None:
-    """`bench.faults_in_raft` searches each in the counted scope of that world."""
+    """`bench.detection.defects_in_raft` searches each in the counted scope of that world."""
     worlds = {parse_name(scope.name).world for scope in COUNTED}
     default = {each.name for each in SCOPES if parse_name(each.name).world in worlds}
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.report.citations import ROOT
+from malachi_model.checker.report.lookup.citations import ROOT
 from malachi_model.spec.maps import WIDTH, Map, PersistentMap
 
 

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.cases.deviations import known_deviations
-from malachi_model.checker.model.defects.defects import defect_named
-from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.freedoms import FREEDOMS
-from tests.spec.test_spec_clauses import FUNCTIONS
-from tests.support.recordings import path_of
+from tests.spec.test_spec_rules import FUNCTIONS
+from tests.support.cases.recordings import path_of
 
 STATEMENTS = shipped_toml("malachi_model.spec", "statements.toml")["statement"]
 HERE = Path(__file__).parents[1]

@@ -10,7 +10,7 @@ import pytest
 from malachi_model.checker.support import output, progress
 from malachi_model.checker.support.progress import ERASE, METER, rough_duration
 from malachi_model.checker.support.watchdog import Watchdog
-from tests.support.fake_clock import MOST_SILENCE, FakeClock
+from tests.support.harness.fake_clock import MOST_SILENCE, FakeClock
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from malachi_model.checker.support.exits import Exit, error_line
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.rule_loader import RuleLoader
 from malachi_model.checker.support.watchdog import Watchdog
-from tests.support.search_models import counters
+from tests.support.searches.search_models import counters
 
 
 @pytest.fixture

@@ -112,7 +112,7 @@ def test_the_rules_are_compared_with_their_record_whatever_git_has(root, monkeyp
     [
         (RULES, TEXT.replace("1", "0"), True),
         (RULES, None, True),
-        ("checker/model/cluster/acts.py", "", True),
+        ("checker/model/malachi/cluster/acts.py", "", True),
         (RULES, TEXT.replace("\n", "\r\n"), False),
         ("reference/notes.txt", "", False),
     ],

@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from malachi_model.checker.commands.proofs.target import prove_until_refuted
-from malachi_model.checker.model.scopes.scope_levels import Size
+from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof

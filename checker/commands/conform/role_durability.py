@@ -6,7 +6,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 
-from malachi_model.checker.conform.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.roles.durability.fault_injection import (
     DAMAGED_FILES,
     KILLS,

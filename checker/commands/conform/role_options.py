@@ -7,22 +7,22 @@ from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.commands.conform import role_durability
-from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import (
+from malachi_model.checker.conform.frontend.reports.summary import shell_command
+from malachi_model.checker.conform.frontend.selection import name_matches
+from malachi_model.checker.conform.roles.durability import fault_injection as durability
+from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
+from malachi_model.checker.conform.roles.hosting.programs import (
+    Process,
+)
+from malachi_model.checker.conform.roles.hosting.serving import RoleServer
+from malachi_model.checker.conform.transport.channel import ChannelError
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import (
     StartError,
     start_over_pipes,
     start_over_tcp,
 )
-from malachi_model.checker.conform.reports.summary import shell_command
-from malachi_model.checker.conform.roles.durability import fault_injection as durability
-from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.programs import (
-    Process,
-)
-from malachi_model.checker.conform.roles.serving import RoleServer
-from malachi_model.checker.conform.selection import name_matches
-from malachi_model.checker.model.network.envelopes import RECEIVED
+from malachi_model.checker.model.target.formats.envelopes import RECEIVED
 from malachi_model.checker.support.exits import CommandError, unknown_name
 
 

@@ -13,24 +13,23 @@ from junitparser import Skipped
 from malachi_model.checker.commands.conform import role_durability
 from malachi_model.checker.commands.conform.role_options import RoleOptions
 from malachi_model.checker.commands.conform.role_results import Results, role_checklist
-from malachi_model.checker.conform.channel import Line, format_transcript
-from malachi_model.checker.conform.pipes_and_sockets import (
-    StartError,
-)
-from malachi_model.checker.conform.reports.markdown import WIDTH
-from malachi_model.checker.conform.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.reports.markdown import WIDTH
+from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.roles import default_runs, trials
 from malachi_model.checker.conform.roles.durability import fault_injection as durability
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.programs import (
+from malachi_model.checker.conform.roles.hosting.programs import (
     ProgramError,
     Programs,
     RevisionError,
 )
 from malachi_model.checker.conform.roles.saved_steps import check_message_ids
 from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play, Trial
-from malachi_model.checker.conform.selection import name_matches
-from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.conform.transport.channel import Line, format_transcript
+from malachi_model.checker.conform.transport.pipes_and_sockets import (
+    StartError,
+)
 from malachi_model.checker.model.cases.case_files import (
     CaseError,
     StepError,
@@ -39,8 +38,9 @@ from malachi_model.checker.model.cases.case_files import (
 )
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
-from malachi_model.checker.model.network.simulator.actions import Elapse, Restart
-from malachi_model.checker.model.network.simulator.revisions import LATEST
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.target.simulator.actions import Elapse, Restart
+from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc

@@ -13,26 +13,38 @@ from malachi_model.checker.commands.conform.run import (
     today,
 )
 from malachi_model.checker.commands.options import role_option
-from malachi_model.checker.conform.configuration import AdapterSpec
-from malachi_model.checker.conform.coverage import measure_coverage
-from malachi_model.checker.conform.defensive import DEFENSIVE
-from malachi_model.checker.conform.diagnosis import earliest_catch as where_caught
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS
-from malachi_model.checker.conform.known_failures import KnownError, read_known, unscoped_warning
-from malachi_model.checker.conform.messages import PROTOCOL, Limits
-from malachi_model.checker.conform.mismatches import summarise
-from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.reports import event_stream
-from malachi_model.checker.conform.reports.event_stream import read_events
-from malachi_model.checker.conform.reports.summary import claim_in_words, shell_command
-from malachi_model.checker.conform.reports.terminal import ending_lines
-from malachi_model.checker.conform.scenarios import shipped_scenario, shipped_scenarios
-from malachi_model.checker.conform.selected_walks import selected_walk_names
-from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration_text
-from malachi_model.checker.conform.steps import BrokerCall
-from malachi_model.checker.conform.suite_run import Bench, PlayResult
-from malachi_model.checker.model.calls.calls import PROFILES
-from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.conform.frontend.checking.mismatches import summarise
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
+from malachi_model.checker.conform.frontend.reports import event_stream
+from malachi_model.checker.conform.frontend.reports.event_stream import read_events
+from malachi_model.checker.conform.frontend.reports.summary import claim_in_words, shell_command
+from malachi_model.checker.conform.frontend.reports.terminal import ending_lines
+from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.runner.coverage import measure_coverage
+from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
+from malachi_model.checker.conform.frontend.runner.known_failures import (
+    KnownError,
+    read_known,
+    unscoped_warning,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench, PlayResult
+from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    shipped_scenario,
+    shipped_scenarios,
+)
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import selected_walk_names
+from malachi_model.checker.conform.frontend.skeletons import (
+    ALIASES,
+    CONFIG,
+    SKELETONS,
+    configuration_text,
+)
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.verdicts import (
@@ -205,7 +217,7 @@ def init_command(lang: str | None, role: str | None, folder: Path) -> None:
     """Write the skeleton of an adapter and a configuration file into FOLDER."""
     language = None if lang is None else ALIASES.get(lang.lower(), lang.lower())
     if role is not None:
-        from malachi_model.checker.conform.roles.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.conform.roles.hosting.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
 
         if language not in {None, "python"}:
             raise CommandError("the skeleton of a role is in Python: leave --lang out")

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from malachi_model.checker.commands.file_verdicts import joined_protocols
-from malachi_model.checker.model.calls.repairs import REPAIRS, protocol_adjective
 from malachi_model.checker.model.cases.case_types import (
     CallCase,
     Case,
@@ -13,10 +12,11 @@ from malachi_model.checker.model.cases.case_types import (
     TargetCase,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult
-from malachi_model.checker.model.network.own_design import limits_of_own_design
-from malachi_model.checker.model.network.simulator.revisions import LATEST
-from malachi_model.checker.model.scopes.naming import parse_name
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, protocol_adjective
+from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.model.target.own_design import limits_of_own_design
+from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,

@@ -9,10 +9,16 @@ import click
 
 from malachi_model.checker.commands.core.findings_fixes import check_fixes
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
-from malachi_model.checker.model.defects.defects import CORRECTED
-from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS, assumption_named
-from malachi_model.checker.model.findings.bugs import BUGS, HOLES, Bug, bug_shown_by
-from malachi_model.checker.model.findings.findings import (
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES, Bug, bug_shown_by
+from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole, hole_of
+from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanScope, SuspectedArea
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, Status, status_of
+from malachi_model.checker.model.malachi.counterexamples.assumptions import (
+    ASSUMPTIONS,
+    assumption_named,
+)
+from malachi_model.checker.model.malachi.counterexamples.findings import (
     FINDINGS,
     Finding,
     RemedyResult,
@@ -20,25 +26,17 @@ from malachi_model.checker.model.findings.findings import (
     remedy_scopes,
     try_remedy,
 )
-from malachi_model.checker.model.findings.fix_options import cases_of, change_sets_of, scripts_of
-from malachi_model.checker.model.findings.fix_results import recorded
-from malachi_model.checker.model.findings.holes import ASSUMED, Hole, hole_of
-from malachi_model.checker.model.findings.plan import PLAN, planned_repairs
-from malachi_model.checker.model.findings.suspicions import PLACES, CleanScope, SuspectedArea
-from malachi_model.checker.model.findings.today import STATUSES, VERSION, Status, status_of
-from malachi_model.checker.model.scopes.naming import model_named
+from malachi_model.checker.model.malachi.defects.defects import CORRECTED
+from malachi_model.checker.model.malachi.fixes.fix_options import (
+    cases_of,
+    change_sets_of,
+    scripts_of,
+)
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
+from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report import expectations
-from malachi_model.checker.report.bug_reports import (
-    bug_report,
-    model_run_lines,
-    run_lines,
-    run_picture,
-)
-from malachi_model.checker.report.bug_tests import server_test
-from malachi_model.checker.report.checklist import checklist
-from malachi_model.checker.report.endings import (
+from malachi_model.checker.report.common.endings import (
     DOCUMENTED,
     end_listing,
     end_with_json,
@@ -46,11 +44,8 @@ from malachi_model.checker.report.endings import (
     interrupted_items,
     recorded_item,
 )
-from malachi_model.checker.report.expectations import RecordResults, print_results
-from malachi_model.checker.report.exunit.elixir_files import exunit_files
-from malachi_model.checker.report.exunit.todays_runs import HarmfulRun, find_harmful_run
-from malachi_model.checker.report.fix_reports import fixes_json
-from malachi_model.checker.report.hole_overview import (
+from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
     SUBJECTS,
     all_descriptions,
     brief_lines,
@@ -58,6 +53,18 @@ from malachi_model.checker.report.hole_overview import (
     overview_lines,
     plan_lines,
 )
+from malachi_model.checker.report.malachi.bugs.bug_reports import (
+    bug_report,
+    model_run_lines,
+    run_lines,
+    run_picture,
+)
+from malachi_model.checker.report.malachi.bugs.bug_tests import server_test
+from malachi_model.checker.report.malachi.bugs.checklist import checklist
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResults, print_results
+from malachi_model.checker.report.malachi.bugs.fix_reports import fixes_json
+from malachi_model.checker.report.malachi.exunit.elixir_files import exunit_files
+from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun, find_harmful_run
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output

@@ -4,15 +4,15 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.findings import fix_check
-from malachi_model.checker.model.findings.bugs import BUGS, Bug
-from malachi_model.checker.model.findings.fix_options import (
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.malachi.fixes import fix_check
+from malachi_model.checker.model.malachi.fixes.fix_options import (
     FixOption,
     Results,
     change_sets_of,
     options_of,
 )
-from malachi_model.checker.model.findings.fix_results import (
+from malachi_model.checker.model.malachi.fixes.fix_results import (
     RECORD_FILE,
     ChangeSet,
     FixRecord,
@@ -21,14 +21,22 @@ from malachi_model.checker.model.findings.fix_results import (
     name_of,
     recorded,
 )
-from malachi_model.checker.model.findings.local_fixes import todays_rules_with
-from malachi_model.checker.model.findings.paired_runs import HarmPlayer, Logged, harms_of
-from malachi_model.checker.model.promises.harm import broken_invariants
-from malachi_model.checker.report.answer_harm import describe_answer
-from malachi_model.checker.report.endings import end_with_json, end_with_verdict, interrupted_items
-from malachi_model.checker.report.fix_reports import fix_facts, fixes_json, harms_in_words
-from malachi_model.checker.report.hole_overview import fact_lines, smallest_fix
-from malachi_model.checker.report.notation import script_text
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
+from malachi_model.checker.model.malachi.fixes.paired_runs import HarmPlayer, Logged, harms_of
+from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
+from malachi_model.checker.report.common.endings import (
+    end_with_json,
+    end_with_verdict,
+    interrupted_items,
+)
+from malachi_model.checker.report.malachi.bugs.bug_overview import fact_lines, smallest_fix
+from malachi_model.checker.report.malachi.bugs.fix_reports import (
+    fix_facts,
+    fixes_json,
+    harms_in_words,
+)
+from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
+from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST

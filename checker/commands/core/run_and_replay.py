@@ -24,7 +24,6 @@ from malachi_model.checker.commands.options import (
     Format,
     format_option,
 )
-from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase, TargetCase
@@ -32,14 +31,15 @@ from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
-from malachi_model.checker.model.defects.defects import defect_named
-from malachi_model.checker.model.findings.findings import finding_named
-from malachi_model.checker.model.findings.holes import hole_of
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.counterexamples import save_exported
-from malachi_model.checker.report.expectations import expectation_of
-from malachi_model.checker.report.malachi_stories import story_of
-from malachi_model.checker.report.marked_steps import defect_in, edit_in
+from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
+from malachi_model.checker.report.malachi.runs.counterexamples import save_exported
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
+from malachi_model.checker.report.malachi.runs.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, progress_line

@@ -2,13 +2,13 @@
 
 import click
 
-from malachi_model.checker.commands.core.protocols import protocol_of
+from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.commands.options import Format, format_option
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-from malachi_model.checker.report.modes import MEANINGS, mode_in_words
+from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import say, write_json
 
 MARKS: dict[Level | None, str] = {

@@ -9,15 +9,19 @@ import click
 from click.core import ParameterSource
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.core.check_items import refused_repairs, short_name, unfinished
-from malachi_model.checker.commands.core.check_report import edit_lines, run_report
-from malachi_model.checker.commands.core.check_selection import (
+from malachi_model.checker.commands.core.checking.check_items import (
+    refused_repairs,
+    short_name,
+    unfinished,
+)
+from malachi_model.checker.commands.core.checking.check_selection import (
     refuse_protocol_names,
     scopes_named,
     with_repairs,
 )
-from malachi_model.checker.commands.core.check_summary import pass_claim
-from malachi_model.checker.commands.core.protocols import (
+from malachi_model.checker.commands.core.checking.check_summary import pass_claim
+from malachi_model.checker.commands.core.shared.check_report import edit_lines, run_report
+from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
     TARGET,
     TODAY,
@@ -27,9 +31,9 @@ from malachi_model.checker.commands.core.protocols import (
 )
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
-from malachi_model.checker.model.scopes.naming import tolerated_findings
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report import counterexamples
+from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
 from malachi_model.checker.search.graph import (

@@ -6,18 +6,18 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from malachi_model.checker.commands.core import random_runs
-from malachi_model.checker.commands.core.check_items import unfinished
-from malachi_model.checker.commands.core.check_summary import pass_claim
-from malachi_model.checker.commands.core.protocols import TARGET, Protocol
-from malachi_model.checker.commands.core.random_runs import (
+from malachi_model.checker.commands.core.checking.check_items import unfinished
+from malachi_model.checker.commands.core.checking.check_summary import pass_claim
+from malachi_model.checker.commands.core.shared import random_runs
+from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
+from malachi_model.checker.commands.core.shared.random_runs import (
     Playing,
     Sampled,
     ShrunkRun,
 )
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.network.own_design import limits_of_own_design
-from malachi_model.checker.model.sampling.campaign import Tally
+from malachi_model.checker.model.parallel.campaign import Tally
+from malachi_model.checker.model.target.own_design import limits_of_own_design
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
@@ -58,7 +58,7 @@ class Simulating:
         with ExitStack() as stack:
             playing = random_runs.local_player(cores())
             if address is not None:
-                from malachi_model.checker.commands.tools.shared_check import connect_player  # noqa: PLC0415 - rarely needed
+                from malachi_model.checker.commands.core.checking.shared_check import connect_player  # noqa: PLC0415 - rarely needed
 
                 playing = stack.enter_context(connect_player(address))
             stack.enter_context(REQUEST)

@@ -11,8 +11,8 @@ from typing import Literal
 import click
 
 from malachi_model.checker.commands.options import format_option_for
-from malachi_model.checker.report.spec_lookup import PAGES, LookupResult, names
-from malachi_model.checker.report.spec_queries import answer_query
+from malachi_model.checker.report.lookup.spec_lookup import PAGES, LookupResult, names
+from malachi_model.checker.report.lookup.spec_queries import answer_query
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import is_terminal, say, write_json
 from malachi_model.spec.clauses import TARGET, Clause, clauses, pages_of
@@ -91,7 +91,7 @@ def spec_command(
         return report_properties(wanted, form)
     if is_trace or is_break:
         # Only here: reading a chapter needs neither worlds nor mutants.
-        from malachi_model.checker.tools.traceability.clauses import (  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.tools.traceability.rule_links import (  # noqa: PLC0415 - slow to import
             rewrite_breaking_list,
             trace_clauses,
         )
@@ -183,10 +183,10 @@ def print_markdown(text: str) -> None:
 SUFFIX = ".schema.json"
 MADE = {
     "events": "malachi_model.checker.observe.logs.log_schema:events_schema",
-    "protocol": "malachi_model.checker.conform.messages:protocol_schema",
+    "protocol": "malachi_model.checker.conform.transport.messages:protocol_schema",
     "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
-    "target": "malachi_model.checker.model.network.codecs:target_schema",
-    "role": "malachi_model.checker.model.network.envelopes:role_schema",
+    "target": "malachi_model.checker.model.target.formats.codecs:target_schema",
+    "role": "malachi_model.checker.model.target.formats.envelopes:role_schema",
 }
 """The schemas that are generated from types, each with its generating function."""
 SHARED = "shared.json"

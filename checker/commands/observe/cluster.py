@@ -20,21 +20,24 @@ from malachi_model.checker.commands.conform.run import (
 from malachi_model.checker.commands.observe.cluster_report import report_lines
 from malachi_model.checker.commands.observe.cluster_verdict import cluster_checklist
 from malachi_model.checker.commands.options import FILE, FOLDER
-from malachi_model.checker.conform import configuration
-from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import AdapterSpec
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.reports.summary import shell_command
-from malachi_model.checker.conform.selection import load_known_failures
-from malachi_model.checker.conform.variants import OF_FRONTENDS
-from malachi_model.checker.model.calls.calls import Mode
-from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import OF_PLANE, with_dependencies
-from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
+from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
+from malachi_model.checker.conform.frontend.reports.summary import shell_command
+from malachi_model.checker.conform.frontend.runner import configuration
+from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.selection import load_known_failures
+from malachi_model.checker.conform.frontend.stand_ins.defective import (
+    FAULTY_BROKERS,
+    faulty_broker_named,
+)
+from malachi_model.checker.conform.transport.channel import ChannelError
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.cases import case_files
-from malachi_model.checker.model.findings.holes import CAUSES
+from malachi_model.checker.model.common.terms import MalformedError, to_json_line
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
 from malachi_model.checker.observe.logs.log_format import KINDS, MODES
 from malachi_model.checker.observe.simulation import implementations
 from malachi_model.checker.observe.simulation.campaign import (

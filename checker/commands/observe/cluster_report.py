@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of

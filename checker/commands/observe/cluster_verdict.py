@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from malachi_model.checker.report.protocol_titles import protocol_with
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested

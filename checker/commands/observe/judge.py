@@ -27,9 +27,9 @@ from malachi_model.checker.commands.options import (
     repair_options,
 )
 from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
+from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.checker.observe.logs.log_report import LAWS
 from malachi_model.checker.observe.logs.mapping import PACKAGE
-from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
@@ -287,8 +287,8 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
 
 def is_target_case(path: Path) -> bool:
     """Return whether a file is a valid case of the target protocol."""
-    from malachi_model.checker.model.calls.terms import MalformedError  # noqa: PLC0415 - as below
     from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - logs need none
+    from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as below
 
     try:
         return isinstance(case_files.parse(case_files.read(path)), case_types.TargetCase)

@@ -13,12 +13,12 @@ from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
 from malachi_model.checker.observe.histories.formats import judge_native
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
+from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
 from malachi_model.checker.observe.logs.lines import events_from_files
-from malachi_model.checker.observe.logs.log_judge import WAITING, EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import KEPT, PARTIAL, LogReport, LogViolation
 from malachi_model.checker.observe.logs.mapping import read_mapping
-from malachi_model.checker.observe.pipes import STANDARD_INPUT
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.job_logs import without_commands

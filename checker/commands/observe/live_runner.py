@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Generic, NoReturn, TypeVar
 
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.observe.live import live_page, live_report, live_run, served_faults
 from malachi_model.checker.observe.live.client_programs import ClientCommand
 from malachi_model.checker.observe.live.connections import (

@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.defects.defects import FAULTS, defect_named
-from malachi_model.checker.prove import refuting
-from malachi_model.checker.prove.obligations import (
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.defects.defects import FAULTS, defect_named
+from malachi_model.checker.prove.documented import refuting
+from malachi_model.checker.prove.documented.obligations import (
     invariant_names,
 )
-from malachi_model.checker.prove.start_states import TAKEN_OUT
-from malachi_model.checker.report.explanations import searched_invariants as known_laws
+from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
+from malachi_model.checker.report.malachi.bugs.explanations import searched_invariants as known_laws
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.wording import unknown

@@ -6,7 +6,7 @@ whereas an induction proves no invariant until all of its obligations hold.
 
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.report.protocol_titles import protocol_with
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Failed,

@@ -5,10 +5,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from textwrap import fill
 from typing import Any
 
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.prove.durability.needed_repairs import NEEDED, missing_repairs
-from malachi_model.checker.prove.durability.proof import functions_of_reference
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.repaired.needed_repairs import NEEDED, missing_repairs
+from malachi_model.checker.prove.repaired.proof import functions_of_reference
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted

@@ -5,12 +5,12 @@ from typing import Any
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.commands.proofs.arguments import not_proved_message
-from malachi_model.checker.prove.obligations import (
+from malachi_model.checker.prove.documented.obligations import (
     invariant_clause,
     invariant_names,
 )
 from malachi_model.checker.prove.proof_run import Plain
-from malachi_model.checker.report.explanations import searched_invariants as known_laws
+from malachi_model.checker.report.malachi.bugs.explanations import searched_invariants as known_laws
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import say

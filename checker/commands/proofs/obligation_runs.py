@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from malachi_model.checker.model.calls.rules import REFERENCE
+from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.prove import proof_run
-from malachi_model.checker.prove.durability.proof import STEPS
-from malachi_model.checker.prove.edited_branches import EXERCISED, untried_edits
-from malachi_model.checker.prove.obligations import (
+from malachi_model.checker.prove.documented.obligations import (
     obligations,
 )
+from malachi_model.checker.prove.engine.edited_branches import EXERCISED, untried_edits
 from malachi_model.checker.prove.proof_run import UNCACHED, Plain, Proofs, ProofSetup
+from malachi_model.checker.prove.repaired.proof import STEPS
 from malachi_model.checker.search.verdict_cache import prune_verdicts
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.progress import METER

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.prove.exact_pages import LAW_NAMES
-from malachi_model.checker.prove.obligations import (
+from malachi_model.checker.prove.documented.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.documented.obligations import (
     CUT,
 )
+from malachi_model.checker.prove.documented.refuting import Reach
 from malachi_model.checker.prove.proof_run import Plain
-from malachi_model.checker.prove.refuting import Reach
 from malachi_model.checker.support.verdicts import Conclusion
 
 JSON_VERDICTS = {"PASS": "proved", "FAIL": "refuted", "UNDECIDED": "unknown"}

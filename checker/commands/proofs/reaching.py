@@ -3,28 +3,28 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.invariants.message_judge import (
+from malachi_model.checker.model.edits.near_edit import NearEdit
+from malachi_model.checker.model.edits.target_watcher import TargetWatcher
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
+from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.invariants.truth import Breach
-from malachi_model.checker.model.network.random.random_runs import (
+from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.playing.wording import step_text
+from malachi_model.checker.model.target.random.random_runs import (
     Run,
     play_seed,
     shrink,
 )
-from malachi_model.checker.model.network.random.simplifying import simplified
-from malachi_model.checker.model.network.simulator.nodes import Roles
-from malachi_model.checker.model.network.wording import step_text
-from malachi_model.checker.model.sampling.near_edit import NearEdit
-from malachi_model.checker.model.sampling.target_watcher import TargetWatcher
+from malachi_model.checker.model.target.random.simplifying import simplified
+from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.proof_run import Plain, crashed_result
 from malachi_model.checker.prove.target.large_runs import (
     ON_RECORDS,
     refuted_by_a_run,
 )
-from malachi_model.checker.report.target_causes import cause_of
-from malachi_model.checker.report.target_stories import counterexample_lines, story_lines
+from malachi_model.checker.report.target.target_causes import cause_of
+from malachi_model.checker.report.target.target_stories import counterexample_lines, story_lines
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import counted, wrapped

@@ -8,17 +8,17 @@ from malachi_model.checker.commands.options import Format
 from malachi_model.checker.commands.proofs import durability
 from malachi_model.checker.commands.proofs.checklists import raft_checklist
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
-from malachi_model.checker.model.mechanisms.formatting import format_one_range
-from malachi_model.checker.prove.closure import SHAPE
-from malachi_model.checker.prove.durability.proof import PARTS
-from malachi_model.checker.prove.exact_pages import LAW_NAMES
-from malachi_model.checker.prove.obligations import (
+from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
+from malachi_model.checker.prove.documented.closure import SHAPE
+from malachi_model.checker.prove.documented.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.documented.obligations import (
     CUT,
 )
+from malachi_model.checker.prove.documented.refuting import Reach
+from malachi_model.checker.prove.documented.unknown_batches import collapse_batches
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
-from malachi_model.checker.prove.refuting import Reach
-from malachi_model.checker.prove.unknown_batches import collapse_batches
-from malachi_model.checker.report.counterexamples import format_trace
+from malachi_model.checker.prove.repaired.proof import PARTS
+from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output

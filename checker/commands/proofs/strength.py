@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from malachi_model.checker.prove.refuting import KNOWN, Refutation, confirm_refutation
-from malachi_model.checker.report.expectations import RecordResult, RecordResults
+from malachi_model.checker.prove.documented.refuting import KNOWN, Refutation, confirm_refutation
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, RecordResults
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
 

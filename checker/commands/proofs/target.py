@@ -10,7 +10,7 @@ from typing import Any
 
 from malachi_model.checker.commands.proofs.durability import WIDTH
 from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_harm
-from malachi_model.checker.model.defects.target.catalogue import target_defect_named
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import last_proof, worker
@@ -34,7 +34,7 @@ from malachi_model.checker.prove.target.narrowing import (
 )
 from malachi_model.checker.prove.target.obligations import ROLES, obligations
 from malachi_model.checker.prove.target.sampling import Sample, names_of
-from malachi_model.checker.report.edited_code import edited_code_lines
+from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, say

@@ -15,25 +15,26 @@ from typing import TypeVar
 import click
 
 from malachi_model.checker.commands.options import int_option, protocol_options
-from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
-from malachi_model.checker.model.findings.findings import finding_named
-from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, progress_line, say
-from malachi_model.checker.tools.explorer import links, subjects
-from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.checker.tools.explorer.links import version
-from malachi_model.checker.tools.explorer.screen_types import ScreenRequest
 from malachi_model.checker.tools.explorer.screens import OF_A_LOG, handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
-from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.explorer.stepping import subjects
+from malachi_model.checker.tools.explorer.stepping.lessons import lessons
+from malachi_model.checker.tools.explorer.stepping.screen_types import ScreenRequest
+from malachi_model.checker.tools.explorer.stepping.subjects import catalog
 from malachi_model.checker.tools.explorer.terminal import Terminal, menu_lines
+from malachi_model.checker.tools.explorer.views import links
+from malachi_model.checker.tools.explorer.views.links import version
 
 Item = TypeVar("Item")
 OPEN = "open-rolled"
@@ -193,7 +194,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     # Loading the judge would slow the start of everything else.
     from malachi_model.checker.observe.logs.lines import events_from_files  # noqa: PLC0415 - slow to import
     from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.tools.explorer.event_logs.log_excerpts import excerpt_of  # noqa: PLC0415 - slow to import
 
     if not paths or len(set(paths)) < len(paths):
         raise CommandError("name each file of the log once")

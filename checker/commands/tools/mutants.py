@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.options import FILE, Format, format_option, int_option, seconds
-from malachi_model.checker.report.endings import (
+from malachi_model.checker.report.common.endings import (
     end_with_json,
     end_with_verdict,
 )

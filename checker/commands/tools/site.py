@@ -4,10 +4,10 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.conform.reports.event_stream import EventsError
-from malachi_model.checker.report.citations import ROOT, is_checkout, require_checkout
+from malachi_model.checker.conform.frontend.reports.event_stream import EventsError
 from malachi_model.checker.report.diagrams import drawings, render_svg
-from malachi_model.checker.report.stories import all_explanations, stories
+from malachi_model.checker.report.lookup.citations import ROOT, is_checkout, require_checkout
+from malachi_model.checker.report.malachi.bugs.stories import all_explanations, stories
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import write_file

@@ -17,21 +17,29 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.conform import known_failures, selection
-from malachi_model.checker.conform.channel import ChannelError
-from malachi_model.checker.conform.configuration import AdapterSpec, read_configuration
-from malachi_model.checker.conform.messages import Welcome
-from malachi_model.checker.conform.pipes_and_sockets import StartError
-from malachi_model.checker.conform.plugin import CONFIG
-from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, claim_of_run
-from malachi_model.checker.conform.reports.terminal import (
+from malachi_model.checker.conform.frontend import selection
+from malachi_model.checker.conform.frontend.reports.summary import (
+    Rerun,
+    claim_in_words,
+    claim_of_run,
+)
+from malachi_model.checker.conform.frontend.reports.terminal import (
     ending_lines,
     failure_with_rerun,
     last_lines,
 )
-from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.selection import ConformSettings
-from malachi_model.checker.conform.suite_run import needs_missing_hash, run_scenario
+from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.configuration import (
+    AdapterSpec,
+    read_configuration,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import needs_missing_hash, run_scenario
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.selection import ConformSettings
+from malachi_model.checker.conform.plugin import CONFIG
+from malachi_model.checker.conform.transport.channel import ChannelError
+from malachi_model.checker.conform.transport.messages import Welcome
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import counted, printable

@@ -1,8 +1,8 @@
 """The names of all runs, and which of them the test of each role plays.
 
-Beside its fixed races, a role gets the runs in `selected_runs.json`. `python -m bench.role_runs`
-chooses them by the mutants that they kill. They are stored by name, so each stays a valid run when
-the roles or the draws change, and only catches less.
+Beside its fixed races, a role gets the runs in `selected_runs.json`.
+`python -m bench.generators.role_runs` chooses them by the mutants that they kill. They are stored
+by name, so each stays a valid run when the roles or the draws change, and only catches less.
 
 A *race* is a scripted run, and a *mutant* is the reference with one small bug, which a run *kills*
 by failing. A name says how its run is made: `random-7` and `slow-7` are drawn from the seed 7,
@@ -16,12 +16,14 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.conform.roles.coordinator_races import COORDINATOR_RACES
-from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
-from malachi_model.checker.conform.roles.hash_races import hash_races
-from malachi_model.checker.conform.roles.programs import Programs
-from malachi_model.checker.conform.roles.races import PLAIN_RACES, RACES
-from malachi_model.checker.conform.roles.store_races import STORE_RACES
+from malachi_model.checker.conform.roles.hosting.programs import Programs
+from malachi_model.checker.conform.roles.scenarios.coordinator_races import COORDINATOR_RACES
+from malachi_model.checker.conform.roles.scenarios.frontend_races import FRONTEND_RACES
+from malachi_model.checker.conform.roles.scenarios.hash_races import hash_races
+from malachi_model.checker.conform.roles.scenarios.races import PLAIN_RACES, RACES
+from malachi_model.checker.conform.roles.scenarios.store_races import STORE_RACES
+from malachi_model.checker.conform.roles.scenarios.value_races import VALUE_RACES
+from malachi_model.checker.conform.roles.scenarios.vnode_races import VNODE_RACES
 from malachi_model.checker.conform.roles.trials import (
     Play,
     Trial,
@@ -31,21 +33,20 @@ from malachi_model.checker.conform.roles.trials import (
     play_slow,
     revision_of,
 )
-from malachi_model.checker.conform.roles.value_races import VALUE_RACES
-from malachi_model.checker.conform.roles.vnode_races import VNODE_RACES
 from malachi_model.checker.model.cases.case_files import load_case
 from malachi_model.checker.model.cases.case_types import TargetCase
 from malachi_model.checker.model.cases.target_cases import script_of
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.defects.target.seeding import Arrangement
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.target.defects.seeding import Arrangement
+from malachi_model.checker.support.checkouts import GENERATED
 
-SELECTED = Path(__file__).with_name("selected_runs.json")
-CASES = Path(__file__).with_name("counterexamples")
+SELECTED = GENERATED / "selected_runs.json"
+CASES = GENERATED / "role_cases"
 """Short runs for harmful mutants that the races and the random runs have missed.
 
-The `about` of each file says which mistake it catches. `python -m bench.survivors` adds a file by
-shrinking a random run. A run that is written by hand is often shorter still, because one `Serve`
-step can stand for all the messages that write some batches or heal a segment.
+The `about` of each file says which mistake it catches. `python -m bench.generators.survivors` adds
+a file by shrinking a random run. A run that is written by hand is often shorter still, because one
+`Serve` step can stand for all the messages that write some batches or heal a segment.
 """
 OWN_RACES: Mapping[str, Mapping[str, Arrangement]] = {
     "store": STORE_RACES,

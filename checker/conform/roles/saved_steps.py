@@ -8,18 +8,18 @@ from collections.abc import Collection, Mapping
 
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import Script
-from malachi_model.checker.model.network.codecs import Step, alternatives, message_id_text
-from malachi_model.checker.model.network.envelopes import RECEIVED
-from malachi_model.checker.model.network.playing.player import Player
-from malachi_model.checker.model.network.playing.service import CLIENTS, READER, WRITER, Serve
-from malachi_model.checker.model.network.simulator.actions import (
+from malachi_model.checker.model.target.formats.codecs import Step, alternatives, message_id_text
+from malachi_model.checker.model.target.formats.envelopes import RECEIVED
+from malachi_model.checker.model.target.playing.liveness import CLIENTS, READER, WRITER, Serve
+from malachi_model.checker.model.target.playing.player import Player
+from malachi_model.checker.model.target.simulator.actions import (
     Ask,
     DamageCopy,
     Deliver,
     Drop,
     MessageId,
 )
-from malachi_model.checker.model.network.simulator.nodes import first_nodes
+from malachi_model.checker.model.target.simulator.nodes import first_nodes
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.target.messages import Message, Response
 from malachi_model.reference.target.values import Address

@@ -18,45 +18,52 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
 
-from malachi_model.checker.conform import channel
 from malachi_model.checker.conform.real_values import TODAY
-from malachi_model.checker.conform.roles.cast import Cast
-from malachi_model.checker.conform.roles.last_messages import last_messages
-from malachi_model.checker.conform.roles.monitors import ClauseError
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs, RevisionError
-from malachi_model.checker.conform.roles.real_clusters import (
+from malachi_model.checker.conform.roles.checking.cast import Cast
+from malachi_model.checker.conform.roles.checking.last_messages import last_messages
+from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.hosting.programs import (
+    ProgramError,
+    Programs,
+    RevisionError,
+)
+from malachi_model.checker.conform.roles.saved_steps import depends_on_roles
+from malachi_model.checker.conform.roles.scenarios.real_clusters import (
     begin_late,
     with_real_names,
     with_real_numbers,
 )
-from malachi_model.checker.conform.roles.saved_steps import depends_on_roles
-from malachi_model.checker.conform.roles.slow_requests import SlowRequests, draw_slow_layout
+from malachi_model.checker.conform.roles.scenarios.slow_requests import (
+    SlowRequests,
+    draw_slow_layout,
+)
+from malachi_model.checker.conform.transport import channel
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import why_impossible, why_not_read
-from malachi_model.checker.model.defects.target.seeding import Arrangement
-from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.codecs import WIRE_OF, Step
-from malachi_model.checker.model.network.invariants.harms import subject_of
-from malachi_model.checker.model.network.invariants.service_invariants import SERVICE_INVARIANTS
-from malachi_model.checker.model.network.invariants.statements import statement_of
-from malachi_model.checker.model.network.playing.player import BreachError, Player
-from malachi_model.checker.model.network.playing.service import Serve, Service
-from malachi_model.checker.model.network.playing.stage import Stage, StageError, small_layout
-from malachi_model.checker.model.network.random.mixes import Dice
-from malachi_model.checker.model.network.random.random_runs import (
+from malachi_model.checker.model.target.defects.seeding import Arrangement
+from malachi_model.checker.model.target.formats.codecs import WIRE_OF, Step
+from malachi_model.checker.model.target.invariants.harms import subject_of
+from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.statements import statement_of
+from malachi_model.checker.model.target.playing import wording
+from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.stage import Stage, StageError, small_layout
+from malachi_model.checker.model.target.random.mixes import Dice
+from malachi_model.checker.model.target.random.random_runs import (
     Line,
     Run,
     draw_run,
     drawer_of,
     take_loosely,
 )
-from malachi_model.checker.model.network.random.simplifying import Simplifier, Variant
-from malachi_model.checker.model.network.simulator.actions import Action, Ask, DamageCopy, Elapse
-from malachi_model.checker.model.network.simulator.nodes import Layout, roles_in
-from malachi_model.checker.model.network.simulator.revisions import FIRST, LATEST, has_class
-from malachi_model.checker.model.network.simulator.transport import Played
-from malachi_model.checker.report.target_causes import program_cause
-from malachi_model.checker.report.target_stories import story_lines
+from malachi_model.checker.model.target.random.simplifying import Simplifier, Variant
+from malachi_model.checker.model.target.simulator.actions import Action, Ask, DamageCopy, Elapse
+from malachi_model.checker.model.target.simulator.nodes import Layout, roles_in
+from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST, has_class
+from malachi_model.checker.model.target.simulator.transport import Played
+from malachi_model.checker.report.target.target_causes import program_cause
+from malachi_model.checker.report.target.target_stories import story_lines
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.target.values import Address, Settings
 

@@ -5,14 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
-from malachi_model.checker.model.calls import environment, recording_codecs
-from malachi_model.checker.model.calls.environment import as_effect, change_replica, fence_replica
-from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, items, text
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.broken_clauses import clause_of
+from malachi_model.checker.model.cases.broken_rules import clause_of
+from malachi_model.checker.model.cases.case_checker import CaseJudge, checked_invariants
 from malachi_model.checker.model.cases.case_files import StepError, reject_unknown_keys, toml_value
-from malachi_model.checker.model.cases.case_judge import CaseJudge, checked_invariants
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
 from malachi_model.checker.model.cases.recordings import CallLine, Preamble
@@ -21,7 +17,15 @@ from malachi_model.checker.model.cases.request_faults import decode_answers
 from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
 from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
-from malachi_model.checker.model.invariants.run_history import kept_prefix_length
+from malachi_model.checker.model.common.terms import MalformedError, Term, fields, items, text
+from malachi_model.checker.model.malachi.calls import environment, recording_codecs
+from malachi_model.checker.model.malachi.calls.environment import (
+    as_effect,
+    change_replica,
+    fence_replica,
+)
+from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
+from malachi_model.checker.model.malachi.invariants.run_history import kept_prefix_length
 from malachi_model.checker.support.wording import in_brief, unknown
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.maps import Map

@@ -9,12 +9,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import count, field, fields, items, text, whole
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
 from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.clauses import clauses

@@ -5,8 +5,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal
 
-from malachi_model.checker.model.calls.calls import Mode
-from malachi_model.checker.model.calls.terms import Term
+from malachi_model.checker.model.common.terms import Term
+from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
 

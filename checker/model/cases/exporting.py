@@ -7,7 +7,6 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import Enum
 from json import dumps
 
-from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Heading, ScopeCase
@@ -15,7 +14,8 @@ from malachi_model.checker.model.cases.counterexample_calls import has_ring_chan
 from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
-from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 

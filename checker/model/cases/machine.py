@@ -10,16 +10,25 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, Literal, get_type_hints
 
-from malachi_model.checker.model.calls import recorded_calls
-from malachi_model.checker.model.calls.calls import CALLS as FUNCTIONS
-from malachi_model.checker.model.calls.calls import (
+from malachi_model.checker.model.cases import request_faults
+from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
+from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
+from malachi_model.checker.model.common.terms import (
+    MalformedError,
+    Term,
+    check_known_fields,
+    describe,
+)
+from malachi_model.checker.model.malachi.calls import recorded_calls
+from malachi_model.checker.model.malachi.calls.calls import CALLS as FUNCTIONS
+from malachi_model.checker.model.malachi.calls.calls import (
     Answered,
     Call,
     Effects,
     Forwarder,
     plain_options,
 )
-from malachi_model.checker.model.calls.environment import (
+from malachi_model.checker.model.malachi.calls.environment import (
     KINDS,
     Backend,
     Environment,
@@ -30,22 +39,26 @@ from malachi_model.checker.model.calls.environment import (
     fence_segment_log,
     new_backend,
 )
-from malachi_model.checker.model.calls.events import Callbacks, EffectDone
-from malachi_model.checker.model.calls.operations import ALIKE, OPERATIONS, with_repair_changes
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, reply_writer, write_reply
-from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, codec_for
-from malachi_model.checker.model.calls.repairs import OF_PLANE, rules_with
-from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.calls.terms import (
-    MalformedError,
-    Term,
-    check_known_fields,
-    describe,
+from malachi_model.checker.model.malachi.calls.events import Callbacks, EffectDone
+from malachi_model.checker.model.malachi.calls.operations import (
+    ALIKE,
+    OPERATIONS,
+    with_repair_changes,
 )
-from malachi_model.checker.model.calls.wire_values import without_vnodes
-from malachi_model.checker.model.cases import request_faults
-from malachi_model.checker.model.cases.recordings import FORMAT, Preamble, encode_plane, footer_of
-from malachi_model.checker.model.cases.request_faults import Faults, encode_faults
+from malachi_model.checker.model.malachi.calls.recorded_calls import (
+    ARGUMENTS,
+    reply_writer,
+    write_reply,
+)
+from malachi_model.checker.model.malachi.calls.recording_codecs import (
+    PLANE,
+    STATE,
+    STORE,
+    codec_for,
+)
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, rules_with
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
 from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, RuleError
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.reference import coordinating, frontend, placing, refreshing

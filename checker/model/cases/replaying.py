@@ -10,20 +10,8 @@ from pathlib import Path
 from sys import intern
 from typing import Any, Literal
 
-from malachi_model.checker.model.calls import recorded_calls as shown
-from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import (
-    Answer,
-    Backend,
-    CommandAnswer,
-    Effect,
-    Environment,
-)
-from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_effect
-from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
-from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import recordings, value_paths
-from malachi_model.checker.model.cases.broken_clauses import clause_of
+from malachi_model.checker.model.cases.broken_rules import clause_of
 from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
 from malachi_model.checker.model.cases.machine import (
     CallContext,
@@ -37,7 +25,19 @@ from malachi_model.checker.model.cases.machine import (
 from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Preamble, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
-from malachi_model.checker.model.findings.freedoms import alternative_sets, compose_rules
+from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.malachi.calls import recorded_calls as shown
+from malachi_model.checker.model.malachi.calls.calls import Kind
+from malachi_model.checker.model.malachi.calls.environment import (
+    Answer,
+    Backend,
+    CommandAnswer,
+    Effect,
+    Environment,
+)
+from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_effect
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules

@@ -7,12 +7,16 @@ requests of a kind, or a list with one answer for each in turn.
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.calls import Kind
-from malachi_model.checker.model.calls.environment import Injected, ReplicateEffect, RoundTrip
-from malachi_model.checker.model.calls.recorded_calls import ANSWERS, write_reply
-from malachi_model.checker.model.calls.recording_codecs import codec_for
-from malachi_model.checker.model.calls.terms import count, field, fields, text, whole, wrong_value
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import count, field, fields, text, whole, wrong_value
+from malachi_model.checker.model.malachi.calls.calls import Kind
+from malachi_model.checker.model.malachi.calls.environment import (
+    Injected,
+    ReplicateEffect,
+    RoundTrip,
+)
+from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_reply
+from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import Broker

@@ -5,16 +5,20 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 
-from malachi_model.checker.model.calls.terms import MalformedError, Term
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
 from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
 from malachi_model.checker.model.cases.value_paths import text_at
-from malachi_model.checker.model.defects.defects import CORRECTED, DEFECTS, defect_named
-from malachi_model.checker.model.defects.seeding import all_checks, judged_by
-from malachi_model.checker.model.findings.findings import FINDINGS, Finding, finding_named
-from malachi_model.checker.model.scopes.naming import (
+from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.malachi.counterexamples.findings import (
+    FINDINGS,
+    Finding,
+    finding_named,
+)
+from malachi_model.checker.model.malachi.defects.defects import CORRECTED, DEFECTS, defect_named
+from malachi_model.checker.model.malachi.defects.seeding import all_checks, judged_by
+from malachi_model.checker.model.malachi.scopes.naming import (
     is_one_run,
     is_scripted,
     model_named,

@@ -5,39 +5,39 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, assert_never
 
-from malachi_model.checker.model.calls.terms import MalformedError, Term, fields, text
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
-from malachi_model.checker.model.defects.target.catalogue import (
+from malachi_model.checker.model.common.terms import MalformedError, Term, fields, text
+from malachi_model.checker.model.target.defects.catalogue import (
     TARGET_DEFECTS,
     defect_roles_in,
     target_defect_named,
 )
-from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.codecs import BRIEF_OF, Step, message_id_text
-from malachi_model.checker.model.network.invariants.copy_invariants import excess_losses
-from malachi_model.checker.model.network.invariants.message_judge import (
+from malachi_model.checker.model.target.formats.codecs import BRIEF_OF, Step, message_id_text
+from malachi_model.checker.model.target.invariants.copy_invariants import excess_losses
+from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.invariants.statements import statement_of
-from malachi_model.checker.model.network.invariants.truth import request_name, segment_name
-from malachi_model.checker.model.network.playing.player import Player
-from malachi_model.checker.model.network.playing.role_errors import playing
-from malachi_model.checker.model.network.playing.service import (
+from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.target.invariants.statements import statement_of
+from malachi_model.checker.model.target.invariants.truth import request_name, segment_name
+from malachi_model.checker.model.target.playing import wording
+from malachi_model.checker.model.target.playing.liveness import (
     CLIENTS,
     READER,
     WRITER,
     Serve,
     Service,
 )
-from malachi_model.checker.model.network.playing.service_options import demand_beyond
-from malachi_model.checker.model.network.playing.workload import KINDS
-from malachi_model.checker.model.network.random.random_runs import Run
-from malachi_model.checker.model.network.simulator import actions
-from malachi_model.checker.model.network.simulator.nodes import NAME, Layout, Roles, roles_in
-from malachi_model.checker.model.network.simulator.revisions import (
+from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
+from malachi_model.checker.model.target.playing.player import Player
+from malachi_model.checker.model.target.playing.role_errors import playing
+from malachi_model.checker.model.target.playing.workload import KINDS
+from malachi_model.checker.model.target.random.random_runs import Run
+from malachi_model.checker.model.target.simulator import actions
+from malachi_model.checker.model.target.simulator.nodes import NAME, Layout, Roles, roles_in
+from malachi_model.checker.model.target.simulator.revisions import (
     FIRST,
     classes_added_since,
     too_new,

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.calls.terms import MalformedError, Term
+from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.support.differences import ABSENT, as_compound, shown
 from malachi_model.checker.support.wording import unknown
 

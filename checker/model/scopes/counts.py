@@ -6,18 +6,18 @@ the checker gives an invariant fewer cases, or none.
 
 from collections.abc import Iterator, Mapping
 from functools import cache
-from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.support.atomic_files import locked
+from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 
-PATH = Path(__file__).resolve().parent / "counts.txt"
+PATH = GENERATED / "counts.txt"
 HEADING = """\
 # Written by `malachi-model check --record`. Under each invariant, a line for each counted scope:
 # the cases judged, those that meet the precondition, and the known findings that occur.

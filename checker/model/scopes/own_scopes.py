@@ -7,24 +7,27 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.defects.seeding import build_skipping
-from malachi_model.checker.model.findings.holes import CAUSES, open_holes
-from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.network.scopes.bounds import Bounds
-from malachi_model.checker.model.scopes import naming
-from malachi_model.checker.model.scopes.building import build_model, reject_impossible_faults
-from malachi_model.checker.model.scopes.idle_faults import idle_faults
-from malachi_model.checker.model.scopes.naming import rules_for
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
-from malachi_model.checker.model.scopes.scopes_file import (
+from malachi_model.checker.model.common.scopes_file import (
     ScopeError,
     Table,
     error_at,
     read_entries_of,
 )
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, open_holes
+from malachi_model.checker.model.malachi.defects.seeding import build_skipping
+from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.scopes import naming
+from malachi_model.checker.model.malachi.scopes.building import (
+    build_model,
+    reject_impossible_faults,
+)
+from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
+from malachi_model.checker.model.malachi.scopes.naming import rules_for
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
 from malachi_model.checker.model.scopes.validation import mistakes_in
+from malachi_model.checker.model.target.scopes.bounds import Bounds
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
@@ -106,7 +109,7 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
     if "world" not in entry and "network" not in entry:
         yield "", "a table `world` or `network` is missing"
     if "findings" in entry:
-        from malachi_model.checker.model.findings.findings import FINDINGS  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS  # noqa: PLC0415 - slow to import
 
         if "network" in entry:
             yield "findings", "the target protocol has no known bugs: take out `findings`"

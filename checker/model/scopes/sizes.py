@@ -8,6 +8,7 @@ from pathlib import Path
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.atomic_files import locked
+from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.output import write_file
 
 FOLDER = Path(__file__).resolve().parent
@@ -19,7 +20,7 @@ SIZE = re.compile(r"^size *=.*\n", re.MULTILINE)
 
 
 def _read_layers_file() -> dict[str, tuple[int, ...]]:
-    path = FOLDER / "layers.txt"
+    path = GENERATED / "layers.txt"
     text = path.read_text("utf-8") if path.exists() else ""
     return {name: tuple(map(int, counts.split())) for name, counts in LAYERS.findall(text)}
 
@@ -67,5 +68,5 @@ def _rewrite_sizes(path: Path, reports: Mapping[str, Report]) -> list[str]:
         if layers:
             lines.append(" ".join(map(str, (name, *layers))))
     write_file(path, "".join(tables))
-    write_file(FOLDER / "layers.txt", "".join(f"{line}\n" for line in lines))
+    write_file(GENERATED / "layers.txt", "".join(f"{line}\n" for line in lines))
     return recorded

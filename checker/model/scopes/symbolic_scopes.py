@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from malachi_model.checker.model.mechanisms.settings import World
-from malachi_model.checker.model.scopes.naming import settings_named
+from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scope_types import Scope
 
 IN_THE_END = "its liveness goals are checked on the graph of its explicit states"

@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.network.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.common.scopes_file import error_at
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes_file import error_at
-from malachi_model.checker.model.scopes.target_settings import network_table
+from malachi_model.checker.model.target.scopes.bounds import Bounds, LineError
+from malachi_model.checker.model.target.scopes.target_settings import network_table
 from malachi_model.checker.search.model import Model, Parts
 
 
@@ -39,7 +39,7 @@ def bounds_of(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Bounds:
 
 def target_model(name: str, bounds: Bounds, *, is_own: bool = False) -> Model:
     """Return the model of a scope, with the roles of the reference."""
-    from malachi_model.checker.model.network.scopes.scope_model import build_model  # noqa: PLC0415 - a list of scopes does not wait for it
+    from malachi_model.checker.model.target.scope_model import build_model  # noqa: PLC0415 - a list of scopes does not wait for it
 
     try:
         return build_model(name, bounds, is_own=is_own)
@@ -48,6 +48,6 @@ def target_model(name: str, bounds: Bounds, *, is_own: bool = False) -> Model:
 
 
 def _format_state(state: Parts) -> Parts:
-    from malachi_model.checker.model.network.scopes.scope_runs import format_state  # noqa: PLC0415 - as above
+    from malachi_model.checker.model.target.scopes.scope_runs import format_state  # noqa: PLC0415 - as above
 
     return format_state(state)

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.scopes.malachi_settings import malachi_mistakes
-from malachi_model.checker.model.scopes.scopes_file import entry_mistakes
-from malachi_model.checker.model.scopes.target_settings import network_mistakes
+from malachi_model.checker.model.common.scopes_file import entry_mistakes
+from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
+from malachi_model.checker.model.target.scopes.target_settings import network_mistakes
 
 
 def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:

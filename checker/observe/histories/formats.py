@@ -15,8 +15,8 @@ import orjson
 
 from malachi_model.checker.observe.histories import history_files, kafka
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict, shorten
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.history_files import HEAD, HistoryError, HistoryFile
-from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, read_events
 from malachi_model.checker.support.inputs import encoding_of
 

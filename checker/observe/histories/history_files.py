@@ -9,7 +9,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.observe.logs.json_documents import one_object_per_line
+from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, WHOLE, UnreadableError
 

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.terms import as_text
+from malachi_model.checker.model.common.terms import as_text
 from malachi_model.checker.observe.histories import anomalies, offsets
 from malachi_model.checker.observe.histories.anomalies import NEVER, HistoryVerdict, Sighting, Spot
 from malachi_model.checker.observe.histories.envelopes import Object, Writers, split_line

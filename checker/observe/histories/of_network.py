@@ -8,9 +8,9 @@ other.
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
-from malachi_model.checker.model.network.invariants.batches import is_refused, with_keys
-from malachi_model.checker.model.network.invariants.truth import range_name
-from malachi_model.checker.model.network.simulator.actions import Ask
+from malachi_model.checker.model.target.invariants.batches import is_refused, with_keys
+from malachi_model.checker.model.target.invariants.truth import range_name
+from malachi_model.checker.model.target.simulator.actions import Ask
 from malachi_model.checker.observe.histories.native import FORMAT
 from malachi_model.reference.target.messages import (
     Commit,

@@ -19,7 +19,7 @@ from typing import NamedTuple
 import orjson
 
 from malachi_model.checker.observe.histories.anomalies import Anomaly, Sighting
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import OUTCOMES, Promise, read_events
 from malachi_model.checker.observe.live.clients import AUDITOR, MARKER, NO_TOPIC
 from malachi_model.checker.observe.live.frames import Fields

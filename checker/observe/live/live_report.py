@@ -9,11 +9,11 @@ from typing import get_args
 
 from junitparser import Skipped
 
-from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, escape
-from malachi_model.checker.conform.reports.summary import escape_text
+from malachi_model.checker.conform.frontend.reports.markdown import ANNOTATIONS, escape
+from malachi_model.checker.conform.frontend.reports.summary import escape_text
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.anomalies import ADVICE, HistoryVerdict, Kind
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.observe.live.fault_evidence import FaultEvidence, find_evidence

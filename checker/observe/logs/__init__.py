@@ -2,7 +2,7 @@
 
 Each node logs what it does, one JSON object per line. A frontend logs its calls, a store its
 appends and fences, and the control plane its commands. We replay each event on the reference, and
-then compare what different nodes say about the same segment. Begin reading at `log_judge`.
+then compare what different nodes say about the same segment. Begin reading at `log_checker`.
 
 Reading: `log_format` and `stamps` define the format (a stamp is the logged part of a frontend's
 state), and `lines` and `mapping` parse it.

@@ -14,14 +14,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.recording_codecs import codec_for
-from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.native import parse_cursor
 from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.log_checker import EventLogJudge
 from malachi_model.checker.observe.logs.log_format import LogEvent
-from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
 from malachi_model.checker.observe.logs.stamped import stamp_before

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.environment import ReadEffect
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.environment import ReadEffect
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
 from malachi_model.checker.observe.logs.log_report import LogReport, LossHint
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall

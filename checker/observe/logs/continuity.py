@@ -21,9 +21,9 @@ from functools import cache
 from math import inf
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.terms import MalformedError, Term, count, fields
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.terms import MalformedError, Term, count, fields
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.observe.logs import stamps
 from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, EventPlace, LogEvent
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, judge_call

@@ -15,11 +15,11 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS, decide_command
-from malachi_model.checker.model.calls.terms import Term, count, field
-from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.model.cases.broken_clauses import COMMANDS
+from malachi_model.checker.model.cases.broken_rules import COMMANDS
+from malachi_model.checker.model.common.terms import Term, count, field
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, decide_command
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import LogEvent, command_reply_of, parse_command
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation

@@ -21,7 +21,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.observe.logs import consumers
 from malachi_model.checker.observe.logs.consumers import RANGES, RECORDS, Top, first_unread
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent

@@ -5,11 +5,15 @@ These requests (commands, batches and reads) are the call's effects.
 
 from typing import Any
 
-from malachi_model.checker.conform.variants import Repairs
-from malachi_model.checker.model.calls import environment, recorded_calls
-from malachi_model.checker.model.calls.environment import CommandAnswer, CommandEffect, Effect
-from malachi_model.checker.model.calls.recording_codecs import codec_for
-from malachi_model.checker.model.calls.terms import Term, field, fields, text, whole, wrong_value
+from malachi_model.checker.conform.frontend.checking.variants import Repairs
+from malachi_model.checker.model.common.terms import Term, field, fields, text, whole, wrong_value
+from malachi_model.checker.model.malachi.calls import environment, recorded_calls
+from malachi_model.checker.model.malachi.calls.environment import (
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+)
+from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import Line, LogEvent, parse_records
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall

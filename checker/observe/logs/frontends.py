@@ -18,10 +18,17 @@ from dataclasses import fields
 from functools import partial
 from math import inf
 
-from malachi_model.checker.conform.mismatches import clause_of_call, clause_of_state
-from malachi_model.checker.conform.variants import Repairs, missing_repair, repair_wrappers
-from malachi_model.checker.conform.ways import planned_ranges
-from malachi_model.checker.model.calls.calls import CALLS
+from malachi_model.checker.conform.frontend.checking.behaviours import planned_ranges
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    clause_of_call,
+    clause_of_state,
+)
+from malachi_model.checker.conform.frontend.checking.variants import (
+    Repairs,
+    missing_repair,
+    repair_wrappers,
+)
+from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.observe.logs import log_format, logged_calls, stamped, stamps
 from malachi_model.checker.observe.logs.continuity import RANGES, SETS, LastStamps, unlogged_calls
 from malachi_model.checker.observe.logs.controlplane import VnodeVersion

@@ -17,13 +17,14 @@ from typing import Any, NamedTuple, Self, TypeVar, cast
 
 from orjson import dumps, loads
 
-from malachi_model.checker.model.calls import recorded_calls, terms
-from malachi_model.checker.model.calls.calls import Mode
-from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
-from malachi_model.checker.model.calls.repairs import repairs_in_header, rules_with
-from malachi_model.checker.model.calls.rules import view_with_own_command
-from malachi_model.checker.model.calls.terms import MalformedError, count, items, text, whole
-from malachi_model.checker.model.calls.wire_codecs import Reader
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import MalformedError, count, items, text, whole
+from malachi_model.checker.model.common.wire_codecs import Reader
+from malachi_model.checker.model.malachi.calls import recorded_calls
+from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
+from malachi_model.checker.model.malachi.calls.repairs import repairs_in_header, rules_with
+from malachi_model.checker.model.malachi.calls.rules import view_with_own_command
 from malachi_model.checker.observe.logs.times import UNITS, parse_time
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import hashing, vnodes

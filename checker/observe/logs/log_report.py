@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.repairs import protocol_adjective
+from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, EventPlace, LogHeader
 from malachi_model.checker.observe.logs.repair_coverage import RepairCoverage, repair_coverage

@@ -1,9 +1,9 @@
 """The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
-from malachi_model.checker.model.calls import json_schemas
-from malachi_model.checker.model.calls.json_schemas import COUNT, WORD, Schema, array, open_record
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.calls.recording_codecs import NOUNS
+from malachi_model.checker.model.common import json_schemas
+from malachi_model.checker.model.common.json_schemas import COUNT, WORD, Schema, array, open_record
+from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.model.malachi.calls.recording_codecs import NOUNS
 from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS, KINDS, MODES
 from malachi_model.checker.observe.logs.stamps import stamp_schema
 from malachi_model.checker.observe.logs.times import UNITS

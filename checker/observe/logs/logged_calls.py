@@ -14,16 +14,29 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform import mismatches, ways
-from malachi_model.checker.conform.steps import EPOCH
-from malachi_model.checker.conform.variants import NONE, Repairs
-from malachi_model.checker.conform.ways import PossibleState, cut_at_known_end, remedied_calls
-from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Mode
-from malachi_model.checker.model.calls.environment import Backend, CommandEffect, Effect, ReadEffect
-from malachi_model.checker.model.calls.operations import OPERATIONS, with_repair_changes
-from malachi_model.checker.model.calls.recorded_calls import REQUESTS, reply_writer, write_reply
-from malachi_model.checker.model.calls.terms import Term
+from malachi_model.checker.conform.frontend.checking import behaviours, mismatches
+from malachi_model.checker.conform.frontend.checking.behaviours import (
+    PossibleState,
+    cut_at_known_end,
+    remedied_calls,
+)
+from malachi_model.checker.conform.frontend.checking.steps import EPOCH
+from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
+from malachi_model.checker.model.common.terms import Term
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import CALLS, Answered, Arguments, Mode
+from malachi_model.checker.model.malachi.calls.environment import (
+    Backend,
+    CommandEffect,
+    Effect,
+    ReadEffect,
+)
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, with_repair_changes
+from malachi_model.checker.model.malachi.calls.recorded_calls import (
+    REQUESTS,
+    reply_writer,
+    write_reply,
+)
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, with_placeholders
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.frontend import Frontend
@@ -249,33 +262,39 @@ def allowed_variations(op: str) -> str:
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 
-def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[ways.Behaviour]:
+def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behaviours.Behaviour]:
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = logged.authorities[0] if logged.authorities else frontend.view
     world = Backend(
         logged.mode, authority, policies=logged.policies, repairs=logged.repairs.of_plane
     )
-    asked = ways.CallInput(
+    asked = behaviours.CallInput(
         OPERATIONS[logged.op], logged.args, tuple(injected_answers(logged)), EPOCH
     )
     repairs = logged.repairs
     if logged.op not in READS.calls:
         state = PossibleState(frontend)
-        yield from ways.allowed_behaviours(
-            asked, state, world, lambda one, *rest: ways.run_on_reference(*one, *rest), repairs
+        yield from behaviours.allowed_behaviours(
+            asked,
+            state,
+            world,
+            lambda one, *rest: behaviours.run_on_reference(*one, *rest),
+            repairs,
         )
-        yield from ways.behaviours_in_other_orders(asked, frontend, world, repairs)
-        if logged.op == ways.UNLEARNED.name and logged.args["range"] in logged.planned & {
+        yield from behaviours.behaviours_in_other_orders(asked, frontend, world, repairs)
+        if logged.op == behaviours.UNLEARNED.name and logged.args["range"] in logged.planned & {
             *frontend.offsets
         }:
-            yield ways.run_on_reference(*asked._replace(operation=ways.UNLEARNED), frontend, world)
+            yield behaviours.run_on_reference(
+                *asked._replace(operation=behaviours.UNLEARNED), frontend, world
+            )
         return
     # A read call is free in how it asks the stores, so only their answers are replayed. It may or
     # may not stop at the end that the frontend knows, and it may pass on a store's refusal.
     reads = [(one, answer) for one, answer in logged.effects if isinstance(one, ReadEffect)]
     made = [one for one, _ in reads]
     for bounding_frontend in (None, frontend):
-        yield from ways.allowed_behaviours(
+        yield from behaviours.allowed_behaviours(
             asked,
             PossibleState(frontend),
             world,
@@ -284,7 +303,9 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[ways.
             made,
         )
     yield from (
-        ways.Behaviour((), answer, frontend) for _, answer in reads if isinstance(answer, Refusal)
+        behaviours.Behaviour((), answer, frontend)
+        for _, answer in reads
+        if isinstance(answer, Refusal)
     )
 
 
@@ -311,16 +332,16 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 def replay_read(
     reads: Reads,
     bounding_frontend: Frontend | None,
-    asked: ways.CallInput,
+    asked: behaviours.CallInput,
     frontend: Frontend,
     world: Backend,
-) -> ways.Behaviour:
+) -> behaviours.Behaviour:
     """Run a read call on stores that hold only what the logged `reads` returned."""
     stores = LoggedStores(world, reads, bounding_frontend)
     return stores.behaviour(asked.operation, *asked.operation.run(frontend, asked.args, stores))
 
 
-class LoggedStores(ways.PredictionEffects):
+class LoggedStores(behaviours.PredictionEffects):
     """Simulated stores that hold only what the logged reads of one call returned.
 
     A read that they cannot answer is added to `exchanges`.
@@ -363,12 +384,14 @@ class LoggedStores(ways.PredictionEffects):
         return found or UNANSWERED
 
 
-def effects_mismatch(behaviour: ways.Behaviour, logged: LoggedCall) -> Mismatch | None:
+def effects_mismatch(behaviour: behaviours.Behaviour, logged: LoggedCall) -> Mismatch | None:
     """Compare a call's logged requests with the allowed ones; return the first mismatch or None."""
     expected: list[Effect | None] = [each.effect for each in behaviour.exchanges]
     actual: list[Effect | None] = [effect for effect, _ in logged.effects]
     if logged.op in READS.calls:
-        is_free = partial(ways.is_read_allowed, behaviour.front, logged.op, logged.args["range"])
+        is_free = partial(
+            behaviours.is_read_allowed, behaviour.front, logged.op, logged.args["range"]
+        )
         actual = [each for each in actual if not (isinstance(each, ReadEffect) and is_free(each))]
     # The final None makes a missing or an extra request show as a difference.
     for expected_effect, actual_effect in zip([*expected, None], [*actual, None], strict=False):

@@ -18,8 +18,8 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.model.calls import terms
-from malachi_model.checker.model.calls.terms import MalformedError, fields, items, text
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import MalformedError, fields, items, text
 from malachi_model.checker.observe.logs import log_format, otlp
 from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, parse_header, parse_json
 from malachi_model.checker.observe.logs.otlp import UNDECODED

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from malachi_model.checker.conform.variants import OF_FRONTENDS
-from malachi_model.checker.model.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
 from malachi_model.checker.support.verdicts import MOST_NAMED, Untested
 from malachi_model.checker.support.wording import counted, listed
 

@@ -10,7 +10,7 @@ With the repair `commit-upward`, no entries in between can explain that.
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.observe.logs.stamps import segments_by_range
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata

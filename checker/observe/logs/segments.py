@@ -18,8 +18,8 @@ from itertools import chain
 from math import inf
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.model.calls.environment import ReadEffect
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.environment import ReadEffect
 from malachi_model.checker.observe.logs import delivery
 from malachi_model.checker.observe.logs.consumers import Consumers, Top
 from malachi_model.checker.observe.logs.delivery import DeliveryChecker, Duties

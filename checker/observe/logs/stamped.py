@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.conform.mismatches import clause_of_state
-from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.environment import CommandAnswer, Installed
-from malachi_model.checker.model.calls.terms import MalformedError, Term
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.conform.frontend.checking.mismatches import clause_of_state
+from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.model.malachi.calls.environment import CommandAnswer, Installed
 from malachi_model.checker.observe.logs import effects, log_format, stamps
 from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, LogEvent, Value
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, replay_exactly

@@ -17,12 +17,12 @@ from operator import itemgetter
 from types import NoneType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls import json_schemas, terms
-from malachi_model.checker.model.calls.json_schemas import COUNT, FLAG, WHOLE, WORD, Schema, array
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS
-from malachi_model.checker.model.calls.recording_codecs import RANGE, codec_for
-from malachi_model.checker.model.calls.terms import field, fields, items, text, wrong_value
-from malachi_model.checker.model.calls.wire_codecs import memoize
+from malachi_model.checker.model.common import json_schemas, terms
+from malachi_model.checker.model.common.json_schemas import COUNT, FLAG, WHOLE, WORD, Schema, array
+from malachi_model.checker.model.common.terms import field, fields, items, text, wrong_value
+from malachi_model.checker.model.common.wire_codecs import memoize
+from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
+from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
 from malachi_model.checker.observe.logs import log_format
 from malachi_model.checker.observe.logs.log_format import KEPT, KIND_OF, Line, without_nulls
 from malachi_model.reference import vnodes

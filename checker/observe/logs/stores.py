@@ -11,9 +11,9 @@ empty reason counts those that were checked.
 from collections import OrderedDict
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls import recorded_calls
-from malachi_model.checker.model.calls.terms import MalformedError, count, field, whole
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.terms import MalformedError, count, field, whole
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls import recorded_calls
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, parse_segment_id
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
 from malachi_model.checker.observe.logs.logged_calls import Mismatch

@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from malachi_model.checker.model.calls.wire_codecs import key_text
+from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.observe.logs import stamps
 from malachi_model.checker.observe.logs.continuity import ALL, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent

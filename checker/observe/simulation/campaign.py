@@ -16,10 +16,10 @@ from enum import IntEnum
 from itertools import count, pairwise
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.ways import remedied_calls
-from malachi_model.checker.model.invariants.bindings import all_invariants
-from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
+from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.simulation.client_history import Clients
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember, Member

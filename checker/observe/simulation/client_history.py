@@ -9,11 +9,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.model.cluster.cluster import records_text
-from malachi_model.checker.model.cluster.state import range_named
-from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.cluster.cluster import records_text
+from malachi_model.checker.model.malachi.cluster.state import range_named
+from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.simulation.run_types import Note, RequestOutcome, SeedRun
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.vocabulary import Page, Record, TopicName

@@ -8,13 +8,18 @@ is the implementation that runs a frontend.
 from collections.abc import Sequence
 from itertools import count
 
-from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.calls.environment import with_plane
-from malachi_model.checker.model.calls.events import Callbacks
-from malachi_model.checker.model.calls.rules import Function, with_changes
-from malachi_model.checker.model.cluster import producing
-from malachi_model.checker.model.cluster.state import Task
-from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.model.malachi.calls.environment import with_plane
+from malachi_model.checker.model.malachi.calls.events import Callbacks
+from malachi_model.checker.model.malachi.calls.rules import Function, with_changes
+from malachi_model.checker.model.malachi.cluster import producing
+from malachi_model.checker.model.malachi.cluster.state import Task
+from malachi_model.checker.model.malachi.guarantees.internal_events import (
+    Applied,
+    Copied,
+    Happening,
+    Replied,
+)
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.frontend_calls import AbortedError, SimulatedFrontend

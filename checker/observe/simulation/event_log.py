@@ -10,13 +10,13 @@ from collections.abc import Collection, Iterator
 from typing import Any
 from zlib import crc32
 
-from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.model.calls import environment, recorded_calls
-from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.environment import CommandAnswer
-from malachi_model.checker.model.calls.recorded_calls import ARGUMENTS, write_reply
-from malachi_model.checker.model.calls.recording_codecs import SEGMENT, codec_for
-from malachi_model.checker.model.cluster.state import BITS, POLICIES
+from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.model.malachi.calls import environment, recorded_calls
+from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.model.malachi.calls.environment import CommandAnswer
+from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS, write_reply
+from malachi_model.checker.model.malachi.calls.recording_codecs import SEGMENT, codec_for
+from malachi_model.checker.model.malachi.cluster.state import BITS, POLICIES
 from malachi_model.checker.observe.logs import stamps
 from malachi_model.checker.observe.logs.continuity import COUNTED, SETS
 from malachi_model.checker.observe.logs.effects import POLICY

@@ -9,23 +9,31 @@ is a *mismatch* if it fits none of them.
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from malachi_model.checker.conform import mismatches
-from malachi_model.checker.conform.mismatches import format_truncated
-from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.conform.reported_state import state_of
-from malachi_model.checker.conform.serving import frontend_in_state
-from malachi_model.checker.conform.steps import EPOCH
-from malachi_model.checker.conform.variants import Repairs, missing_repair
-from malachi_model.checker.conform.ways import PredictionEffects, planned_ranges
-from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.calls import CALLS, Answered, Arguments, Kind
-from malachi_model.checker.model.calls.environment import Effect
-from malachi_model.checker.model.calls.events import Callbacks
-from malachi_model.checker.model.calls.rules import Rules, view_with_own_command
-from malachi_model.checker.model.calls.wire_values import LoggedView, empty_unread_vnodes
-from malachi_model.checker.model.cluster.cluster import TIMEOUT
-from malachi_model.checker.model.cluster.state import POLICIES
-from malachi_model.checker.model.promises.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.conform.frontend.checking import mismatches
+from malachi_model.checker.conform.frontend.checking.behaviours import (
+    PredictionEffects,
+    planned_ranges,
+)
+from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
+from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.conform.frontend.checking.steps import EPOCH
+from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
+from malachi_model.checker.conform.frontend.stand_ins.serving import frontend_in_state
+from malachi_model.checker.conform.transport.reported_state import state_of
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import CALLS, Answered, Arguments, Kind
+from malachi_model.checker.model.malachi.calls.environment import Effect
+from malachi_model.checker.model.malachi.calls.events import Callbacks
+from malachi_model.checker.model.malachi.calls.rules import Rules, view_with_own_command
+from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
+from malachi_model.checker.model.malachi.cluster.cluster import TIMEOUT
+from malachi_model.checker.model.malachi.cluster.state import POLICIES
+from malachi_model.checker.model.malachi.guarantees.internal_events import (
+    Applied,
+    Copied,
+    Happening,
+    Replied,
+)
 from malachi_model.checker.observe.logs import logged_calls
 from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_json
 from malachi_model.checker.observe.simulation import run_types

@@ -9,27 +9,35 @@ from collections.abc import Collection, Mapping
 from functools import cache
 from typing import Any, NamedTuple, Protocol
 
-from malachi_model.checker.conform import messages
-from malachi_model.checker.conform.channel import ChannelError, InProcess
-from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.messages import Capabilities, Limits, Message
-from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.conform.reported_state import PARTS, State
-from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.session import BROKERS as BROKER_LIST
-from malachi_model.checker.conform.session import KEY, POSITION, SEGMENT, SIZE
-from malachi_model.checker.conform.state_comparison import StateComparison
-from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.conform.turns import check_message_id
-from malachi_model.checker.conform.variants import OF_FRONTENDS, Repairs, with_repairs
-from malachi_model.checker.model.calls import environment
-from malachi_model.checker.model.calls.calls import Arguments
-from malachi_model.checker.model.calls.environment import CommandAnswer, Environment, Installed
-from malachi_model.checker.model.calls.operations import OPERATIONS, operations_of
-from malachi_model.checker.model.calls.repairs import OF_PLANE, add_repairs
-from malachi_model.checker.model.calls.rules import RAFT
-from malachi_model.checker.model.calls.terms import MalformedError, Term, field
-from malachi_model.checker.model.calls.wire_values import LoggedView
+from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.conform.frontend.checking.session import BROKERS as BROKER_LIST
+from malachi_model.checker.conform.frontend.checking.session import KEY, POSITION, SEGMENT, SIZE
+from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
+from malachi_model.checker.conform.frontend.checking.turns import check_message_id
+from malachi_model.checker.conform.frontend.checking.variants import (
+    OF_FRONTENDS,
+    Repairs,
+    with_repairs,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
+from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
+from malachi_model.checker.conform.transport import messages
+from malachi_model.checker.conform.transport.channel import ChannelError, InProcess
+from malachi_model.checker.conform.transport.messages import Capabilities, Limits, Message
+from malachi_model.checker.conform.transport.reported_state import PARTS, State
+from malachi_model.checker.model.common.terms import MalformedError, Term, field
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import Arguments
+from malachi_model.checker.model.malachi.calls.environment import (
+    CommandAnswer,
+    Environment,
+    Installed,
+)
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operations_of
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, add_repairs
+from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.model.malachi.calls.wire_values import LoggedView
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.maps import Map

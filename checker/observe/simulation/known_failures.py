@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 from datetime import date
 
-from malachi_model.checker.conform.known_failures import KnownFailure
-from malachi_model.checker.conform.mismatches import REPLY_PARTS
+from malachi_model.checker.conform.frontend.checking.mismatches import REPLY_PARTS
+from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure
 from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch
 from malachi_model.spec.freedoms import READS
 

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
-from malachi_model.checker.model.calls.events import Event
-from malachi_model.checker.model.cluster.events import ABORTED
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.invariants.run_history import Instant
-from malachi_model.checker.model.invariants.run_judge import RunJudge
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.model.malachi.cluster.events import ABORTED
+from malachi_model.checker.model.malachi.invariants.run_checker import RunJudge
+from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.observe.simulation.implementations import Member
 from malachi_model.checker.observe.simulation.run_types import ClientHarm, SeedRun
 from malachi_model.spec.premises import clause_cited, in_words

@@ -5,10 +5,10 @@ A run ends with an *audit*: the faults stop, and every frontend must take writes
 
 from collections.abc import Iterator
 
-from malachi_model.checker.conform import phrases
-from malachi_model.checker.model.calls.recorded_calls import write_reply
-from malachi_model.checker.model.calls.wire_codecs import key_text
-from malachi_model.checker.model.cluster.cluster import records_text
+from malachi_model.checker.conform.frontend.checking import phrases
+from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
+from malachi_model.checker.model.malachi.cluster.cluster import records_text
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.stamps import FIELDS, local_fields
 from malachi_model.checker.observe.simulation import run_types

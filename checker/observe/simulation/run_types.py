@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.calls.calls import Arguments
-from malachi_model.checker.model.calls.environment import Backend, Effect
-from malachi_model.checker.model.cluster.events import Happened
-from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.malachi.calls.calls import Arguments
+from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
+from malachi_model.checker.model.malachi.cluster.events import Happened
+from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.logs.logged_calls import Mismatch
 from malachi_model.checker.observe.simulation.schedule import Schedule
 from malachi_model.reference.frontend import Frontend

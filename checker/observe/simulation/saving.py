@@ -8,16 +8,20 @@ those of all frontends.
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from malachi_model.checker.conform.scenarios import scenario_of_case
-from malachi_model.checker.conform.shrinking import StepShrinker
-from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.calls.event_recorder import AnyEvent, OuterEvent
-from malachi_model.checker.model.calls.events import Event
-from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.conform.frontend.scenarios.scenarios import scenario_of_case
+from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
 from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, Heading, Plane, Violated
 from malachi_model.checker.model.cases.transcripts import APPLIED, RunStep, Transcript
-from malachi_model.checker.model.invariants.subjects import commands_in, effects_of, is_unanswered
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
+from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.model.malachi.invariants.subjects import (
+    commands_in,
+    effects_of,
+    is_unanswered,
+)
 from malachi_model.checker.observe.simulation.implementations import Member
 from malachi_model.checker.observe.simulation.run_types import ClientHarm, SeedRun
 from malachi_model.spec.freedoms import READS

@@ -13,10 +13,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from malachi_model.checker.model.calls.calls import Mode
-from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.cluster.scripts import kinds_of_acts
-from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.scripts import kinds_of_acts
+from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.spec.values import replace
 
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")

@@ -16,20 +16,21 @@ from functools import partial
 from itertools import count
 from typing import NamedTuple
 
-from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.model.calls.calls import Answered, Arguments, Call
-from malachi_model.checker.model.calls.environment import new_backend
-from malachi_model.checker.model.calls.events import Callbacks, run_call
-from malachi_model.checker.model.calls.repairs import REPAIRS, add_repairs
-from malachi_model.checker.model.calls.rules import RAFT, REFERENCE
-from malachi_model.checker.model.cluster import producing
-from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.cluster.events import Traced
-from malachi_model.checker.model.cluster.monitors import Monitors
-from malachi_model.checker.model.cluster.scripts import parse_task
-from malachi_model.checker.model.cluster.settings import RING, UNRELIABLE
-from malachi_model.checker.model.cluster.situation import Situation, Used
-from malachi_model.checker.model.cluster.state import (
+from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
+from malachi_model.checker.model.malachi.calls.environment import new_backend
+from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repairs
+from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
+from malachi_model.checker.model.malachi.cluster import producing
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.events import Traced
+from malachi_model.checker.model.malachi.cluster.monitors import Monitors
+from malachi_model.checker.model.malachi.cluster.scripts import parse_task
+from malachi_model.checker.model.malachi.cluster.settings import RING, UNRELIABLE
+from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
+from malachi_model.checker.model.malachi.cluster.state import (
     OTHER,
     POLICIES,
     TOPIC,
@@ -38,21 +39,25 @@ from malachi_model.checker.model.cluster.state import (
     racks_named,
     segment_name,
 )
-from malachi_model.checker.model.cluster.stepping import configuration_of, initial_parts
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.invariants.known_findings import Tolerance
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS, repair_verdicts
-from malachi_model.checker.model.promises.facts import Checked, Consuming, Fact, HoleOpened
-from malachi_model.checker.model.promises.happenings import Applied
-from malachi_model.checker.model.promises.harm import INVARIANTS, broken_invariants
-from malachi_model.checker.model.promises.notes import History  # noqa: TC001 - a plain import
-from malachi_model.checker.model.promises.observer import Observer, editable_copies
-from malachi_model.checker.model.sampling.dice import Dice
+from malachi_model.checker.model.malachi.cluster.stepping import configuration_of, initial_parts
+from malachi_model.checker.model.malachi.guarantees.facts import (
+    Checked,
+    Consuming,
+    Fact,
+    HoleOpened,
+)
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
+from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
+from malachi_model.checker.model.malachi.guarantees.notes import History  # noqa: TC001 - a plain import
+from malachi_model.checker.model.malachi.guarantees.observer import Observer, editable_copies
+from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
+from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
 from malachi_model.checker.observe.simulation.schedule import Action, Schedule
-from malachi_model.checker.report.answer_harm import describe_answer
+from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View

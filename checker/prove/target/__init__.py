@@ -24,7 +24,7 @@ roles treat larger collections alike is assumed, and not proved.
 Where to read:
 
 - The argument: `invariant` and `changes` come first, then `lemmas` and the four `*_steps` modules.
-  The guarantees are in `model/network/invariants/guarantees.py`. `requests` defines a requested
+  The guarantees are in `model/target/invariants/guarantees.py`. `requests` defines a requested
   removal, `parts` covers divided batches, `quorums` other numbers of replicas, and `paced` the
   pacing of healing. `closure` shows that the results of a step are valid inputs of the next step.
 - The inputs: `typed` generates them from type annotations, helped by `arbitrary`, `listings`,

@@ -23,7 +23,7 @@ and `integer_if` build the term "if condition then a else b", without branching.
 from dataclasses import replace
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants.history import (
     DAMAGED,
     REMOVED,
     CopyHistory,
@@ -31,7 +31,7 @@ from malachi_model.checker.model.network.invariants.history import (
     majority,
     same_disk,
 )
-from malachi_model.checker.prove.durability.formulas import either, integer_if
+from malachi_model.checker.prove.engine.formulas import either, integer_if
 from malachi_model.checker.prove.target.conditions import Claim, claim
 from malachi_model.checker.prove.target.history import (
     AnyHistory,

@@ -18,8 +18,8 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from typing import Any, NewType, get_args
 
-from malachi_model.checker.model.network.invariants.guarantees import was_listed, was_topic
-from malachi_model.checker.model.network.invariants.history import History
+from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_topic
+from malachi_model.checker.model.target.invariants.history import History
 from malachi_model.checker.prove.target.arbitrary import a_closing_has_only_answers_to_its_fences
 from malachi_model.checker.prove.target.history import Origin
 from malachi_model.checker.prove.target.lazy import AnySet, Few, Lazy, is_kept

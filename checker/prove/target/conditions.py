@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.invariants.guarantees import sentence_of
+from malachi_model.checker.model.target.invariants.guarantees import sentence_of
 from malachi_model.checker.support.formulas import Formula
 from malachi_model.spec.premises import clause_cited
 

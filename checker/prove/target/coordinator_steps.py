@@ -32,8 +32,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any
 
-from malachi_model.checker.model.network.invariants import guarantees
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants import guarantees
+from malachi_model.checker.model.target.invariants.history import (
     History,
     limits_of,
     needs_policy,
@@ -41,8 +41,8 @@ from malachi_model.checker.model.network.invariants.history import (
     same_disk,
     segments_due,
 )
-from malachi_model.checker.model.network.simulator.nodes import crashed
-from malachi_model.checker.prove.paths import ExcludedError
+from malachi_model.checker.model.target.simulator.nodes import crashed
+from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.target import arbitrary, changes, listings, narrowing
 from malachi_model.checker.prove.target.closure import (
     a_view_is_kept_under_its_name,

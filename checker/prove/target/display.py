@@ -19,11 +19,11 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any
 
-from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES
-from malachi_model.checker.model.network.invariants.history import STATUSES
-from malachi_model.checker.prove.durability.formulas import smt_term
-from malachi_model.checker.prove.durability.implication import Valuation
-from malachi_model.checker.prove.solving import UndecidedError
+from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES
+from malachi_model.checker.model.target.invariants.history import STATUSES
+from malachi_model.checker.prove.engine.formulas import smt_term
+from malachi_model.checker.prove.engine.implication import Valuation
+from malachi_model.checker.prove.engine.solving import UndecidedError
 from malachi_model.checker.prove.target.conditions import Condition, guarantee_of
 from malachi_model.checker.prove.target.history import AnySegment, Origin
 from malachi_model.checker.prove.target.lazy import AnySet, Lazy

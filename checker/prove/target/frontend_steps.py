@@ -27,8 +27,8 @@ from itertools import combinations, product
 from operator import ne
 from typing import Any
 
-from malachi_model.checker.model.network.invariants.history import History
-from malachi_model.checker.model.network.simulator.nodes import crashed
+from malachi_model.checker.model.target.invariants.history import History
+from malachi_model.checker.model.target.simulator.nodes import crashed
 from malachi_model.checker.prove.target import arbitrary, listings, parts, requests, surveys
 from malachi_model.checker.prove.target.closure import (
     a_view_is_kept_under_its_name,

@@ -23,8 +23,8 @@ through its code. Its *result* is the JSON from `proof.prove_obligation`, with t
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.prove.branches import branches_of, definition_name, untaken_edits
-from malachi_model.checker.prove.edited_branches import (
+from malachi_model.checker.prove.engine.branches import branches_of, definition_name, untaken_edits
+from malachi_model.checker.prove.engine.edited_branches import (
     EXERCISED,
     complaint_about,
     untried_edits,

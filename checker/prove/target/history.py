@@ -26,14 +26,14 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants.history import (
     CopyHistory,
     History,
     RangeHistory,
     SegmentHistory,
 )
-from malachi_model.checker.prove.durability.formulas import either, integer_of, smt_call
-from malachi_model.checker.prove.integers import Number, unknown
+from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
+from malachi_model.checker.prove.engine.integers import Number, unknown
 from malachi_model.checker.prove.target.lazy import Lazy, either_answer
 from malachi_model.checker.prove.target.names import COORDINATOR, FRONTEND, NAME, code_of
 from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of

@@ -7,7 +7,7 @@ have confirmed the records below 5, every majority includes one of them, so no s
 majority of the current replicas has stored the complete sealed segment, so a complete copy is left
 as long as fewer than half of them are lost.
 
-Each function returns a formula over history variables (see `model/network/invariants/history.py`):
+Each function returns a formula over history variables (see `model/target/invariants/history.py`):
 
 - `first` is the replica set with which a segment was opened, primary first. `listed` is the current
   replica set, and `moves` counts its changes. A *head* is an active segment.
@@ -23,14 +23,14 @@ Each function returns a formula over history variables (see `model/network/invar
 means that p implies both q and r.
 
 The rest of the invariant says what each message in flight guarantees
-(`model/network/invariants/guarantees.py`), and what is true of each role's state (the `*_steps`
+(`model/target/invariants/guarantees.py`), and what is true of each role's state (the `*_steps`
 modules).
 """
 
 from collections.abc import Iterable
 from itertools import combinations
 
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants.history import (
     DAMAGED,
     OPEN,
     REMOVED,

@@ -16,17 +16,17 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.invariants import answer_invariants, listing_invariants
-from malachi_model.checker.model.network.invariants.copy_invariants import COPY_INVARIANTS
-from malachi_model.checker.model.network.invariants.judge import Judge
-from malachi_model.checker.model.network.invariants.message_judge import (
+from malachi_model.checker.model.target.invariants import answer_invariants, listing_invariants
+from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
+from malachi_model.checker.model.target.invariants.invariant_checker import Judge
+from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.network.invariants.truth import Breach
-from malachi_model.checker.model.network.simulator.actions import Action, Ask, Deliver
-from malachi_model.checker.model.network.simulator.nodes import Layout, OldTopic, Roles
-from malachi_model.checker.model.network.simulator.transport import Network, Played
-from malachi_model.checker.model.network.wording import step_text
+from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.playing.wording import step_text
+from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver
+from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic, Roles
+from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.checker.prove.proof_run import crashed_result
 from malachi_model.checker.prove.target.constants import large_constants
 from malachi_model.checker.prove.target.lazy import FEW

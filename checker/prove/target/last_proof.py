@@ -25,13 +25,12 @@ import json
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import ceil, sqrt
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from malachi_model.checker.prove.target.obligations import steps_of_roles
 from malachi_model.checker.prove.target.sampling import Sample
 from malachi_model.checker.prove.target.uniformity import bounded_parts
-from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import (
     Definition,
@@ -51,7 +50,7 @@ from malachi_model.checker.versions.rule_copies import PACKAGE, module_of
 from malachi_model.checker.versions.rule_edits import used_by_modules
 from malachi_model.checker.versions.snapshots import Snapshot
 
-PATH = Path(__file__).with_suffix(".json")
+PATH = GENERATED / "last_proof.json"
 RULES, TYPES, PROVER = "reference/", "spec/", "checker/"
 """The three parts of the source, each of which has one hash in the record."""
 _FILES = {
@@ -61,12 +60,15 @@ _FILES = {
     ),
     PROVER: (
         "checker/prove/target/*.py",
-        *(f"checker/prove/{name}.py" for name in ("branches", "edited_branches", "integers")),
-        *(f"checker/prove/{name}.py" for name in ("paths", "solving", "stand_ins")),
-        *(f"checker/prove/durability/{name}.py" for name in ("formulas", "implication")),
-        *(f"checker/model/network/invariants/{name}.py" for name in ("guarantees", "history")),
-        "checker/model/network/invariants/terms.py",
-        "checker/model/network/simulator/nodes.py",
+        *(
+            f"checker/prove/engine/{name}.py"
+            for name in ("branches", "edited_branches", "integers")
+        ),
+        *(f"checker/prove/engine/{name}.py" for name in ("paths", "solving", "stand_ins")),
+        *(f"checker/prove/engine/{name}.py" for name in ("formulas", "implication")),
+        *(f"checker/model/target/invariants/{name}.py" for name in ("guarantees", "history")),
+        "checker/model/target/invariants/terms.py",
+        "checker/model/target/simulator/nodes.py",
         *(f"checker/versions/{name}.py" for name in ("branches", "patching", "probes")),
         "checker/support/formulas.py",
     ),

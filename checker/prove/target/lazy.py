@@ -18,9 +18,9 @@ from collections.abc import Set as AbstractSet
 from dataclasses import fields
 from typing import Any, TypeVar
 
-from malachi_model.checker.prove.durability.formulas import integer_if
-from malachi_model.checker.prove.integers import is_symbolic
-from malachi_model.checker.prove.paths import active_draw
+from malachi_model.checker.prove.engine.formulas import integer_if
+from malachi_model.checker.prove.engine.integers import is_symbolic
+from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.support.formulas import Formula, all_of, equal
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.values import replace

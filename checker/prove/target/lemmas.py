@@ -27,8 +27,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, cast
 
-from malachi_model.checker.model.network.invariants.guarantees import GUARANTEES, keeps_guarantee
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES, keeps_guarantee
+from malachi_model.checker.model.target.invariants.history import (
     OPEN,
     REMOVED,
     CopyHistory,

@@ -22,8 +22,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.network.invariants.guarantees import was_listed, was_log
-from malachi_model.checker.prove.integers import is_symbolic
+from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_log
+from malachi_model.checker.prove.engine.integers import is_symbolic
 from malachi_model.checker.prove.target.lazy import is_lazy
 from malachi_model.checker.prove.target.names import BITS, NAME, POLICY, UNDEFINED_POLICY
 from malachi_model.checker.prove.target.narrowing import WITH_MEMBERS, Varies, most_segments

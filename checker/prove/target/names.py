@@ -13,7 +13,7 @@ from functools import total_ordering
 from itertools import permutations
 from typing import Any, NoReturn, cast
 
-from malachi_model.checker.prove.integers import NotSymbolicError
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.target.lazy import either_answer
 from malachi_model.spec.vocabulary import PolicyName, RangeId, Sequence, TopicName, VnodeId
 

@@ -15,9 +15,9 @@ position of each key.
 
 from functools import partial
 
-from malachi_model.checker.model.network.invariants.guarantees import is_stored_at, is_true_part
-from malachi_model.checker.model.network.invariants.history import History
-from malachi_model.checker.prove.integers import NotSymbolicError
+from malachi_model.checker.model.target.invariants.guarantees import is_stored_at, is_true_part
+from malachi_model.checker.model.target.invariants.history import History
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.target import arbitrary, listings
 from malachi_model.checker.prove.target.names import POSITIONS
 from malachi_model.checker.prove.target.scene import Scene

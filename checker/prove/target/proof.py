@@ -18,14 +18,14 @@ from contextlib import closing
 from traceback import walk_tb
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.network.simulator.nodes import Roles
-from malachi_model.checker.prove.branches import probing
-from malachi_model.checker.prove.durability.implication import ClaimSolver, Valuation
-from malachi_model.checker.prove.edited_branches import EXERCISED, probing_edits
-from malachi_model.checker.prove.integers import NotSymbolicError, formula_of
-from malachi_model.checker.prove.paths import CodePath, ExcludedError, Explorer
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.prove.engine.branches import probing
+from malachi_model.checker.prove.engine.edited_branches import EXERCISED, probing_edits
+from malachi_model.checker.prove.engine.implication import ClaimSolver, Valuation
+from malachi_model.checker.prove.engine.integers import NotSymbolicError, formula_of
+from malachi_model.checker.prove.engine.paths import CodePath, ExcludedError, Explorer
+from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.proof_run import rule_error_json
-from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.target.conditions import Condition
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.crashes import Returns

@@ -12,7 +12,7 @@ calls a function that it gets for a field only when the step reads that field.
 
 from functools import partial
 
-from malachi_model.checker.model.network.invariants.history import History
+from malachi_model.checker.model.target.invariants.history import History
 from malachi_model.checker.prove.target import listings
 from malachi_model.checker.prove.target.narrowing import Varies, most_entries
 from malachi_model.checker.prove.target.requests import received

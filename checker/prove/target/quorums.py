@@ -11,7 +11,7 @@ solver. `ascending(a, b)` means a <= b.
 
 from collections.abc import Callable, Mapping
 
-from malachi_model.checker.model.network.invariants.history import end_of, majority
+from malachi_model.checker.model.target.invariants.history import end_of, majority
 from malachi_model.checker.prove.target import arbitrary, listings, store_steps
 from malachi_model.checker.prove.target.listings import SUBJECT
 from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES

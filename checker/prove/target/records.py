@@ -18,8 +18,8 @@ result. `is_symbolic(number)` says whether a number depends on an unknown, and n
 from collections.abc import Iterator
 from typing import Any, NamedTuple, Protocol
 
-from malachi_model.checker.prove.integers import NotSymbolicError, is_symbolic
-from malachi_model.checker.prove.stand_ins import SymbolicLength
+from malachi_model.checker.prove.engine.integers import NotSymbolicError, is_symbolic
+from malachi_model.checker.prove.engine.stand_ins import SymbolicLength
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.vocabulary import Record, SegmentId
 

@@ -22,8 +22,8 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Any
 
-from malachi_model.checker.model.network.invariants.guarantees import AboutRecords
-from malachi_model.checker.model.network.simulator.nodes import Event
+from malachi_model.checker.model.target.invariants.guarantees import AboutRecords
+from malachi_model.checker.model.target.simulator.nodes import Event
 from malachi_model.checker.prove.target.lazy import is_kept
 from malachi_model.checker.support.formulas import Formula, all_of, ascending, equal
 from malachi_model.reference.target.events import Delivery

@@ -18,8 +18,8 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.prove.branches import branches_of
-from malachi_model.checker.prove.integers import Atom
+from malachi_model.checker.prove.engine.branches import branches_of
+from malachi_model.checker.prove.engine.integers import Atom
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.reference import target
 

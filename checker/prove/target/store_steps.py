@@ -30,8 +30,8 @@ reads that field, because each choice costs paths. `settled` reads all fields of
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.network.invariants import guarantees
-from malachi_model.checker.model.network.invariants.history import (
+from malachi_model.checker.model.target.invariants import guarantees
+from malachi_model.checker.model.target.invariants.history import (
     OPEN,
     STATUSES,
     CopyHistory,
@@ -40,7 +40,7 @@ from malachi_model.checker.model.network.invariants.history import (
     end_of,
     same_disk,
 )
-from malachi_model.checker.model.network.simulator.nodes import (
+from malachi_model.checker.model.target.simulator.nodes import (
     Event,
     crashed,
     with_blank_disk,

@@ -21,9 +21,9 @@ from textwrap import dedent
 from typing import Any, cast
 from unittest.mock import patch
 
-from malachi_model.checker.model.defects import target as seeded_defects
-from malachi_model.checker.prove.paths import active_draw
-from malachi_model.checker.prove.stand_ins import SymbolicLength
+from malachi_model.checker.model.target import defects as seeded_defects
+from malachi_model.checker.prove.engine.paths import active_draw
+from malachi_model.checker.prove.engine.stand_ins import SymbolicLength
 from malachi_model.checker.prove.target.constants import modules_in
 from malachi_model.checker.prove.target.lazy import Few, lazy_replace
 from malachi_model.checker.prove.target.narrowing import Varies

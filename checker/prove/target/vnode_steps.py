@@ -33,9 +33,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.model.network.invariants.guarantees import was_log
-from malachi_model.checker.model.network.invariants.history import History, limits_of, same_broker
-from malachi_model.checker.model.network.simulator.nodes import Event, crashed
+from malachi_model.checker.model.target.invariants.guarantees import was_log
+from malachi_model.checker.model.target.invariants.history import History, limits_of, same_broker
+from malachi_model.checker.model.target.simulator.nodes import Event, crashed
 from malachi_model.checker.prove.target import arbitrary, changes, listings, proposals, requests
 from malachi_model.checker.prove.target.closure import require_closure
 from malachi_model.checker.prove.target.lazy import changed_fields, is_kept, settled

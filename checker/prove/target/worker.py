@@ -10,10 +10,10 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.model.network.simulator.nodes import Roles
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.prove.engine.solving import QueryWriter
 from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
-from malachi_model.checker.prove.solving import QueryWriter
 from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_runs
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.narrowing import Bounds

@@ -11,6 +11,6 @@ Read the modules in that order. The docstring of `search` has a worked example, 
 that no reachable state is missed. `witnesses` turns a state back into a run of single steps.
 
 Nothing in this package samples, apart from `Graph.random_path`, which the search itself does not
-use. The package knows nothing about brokers. `model.network.uncut` connects it to the target
+use. The package knows nothing about brokers. `model.target.covering` connects it to the target
 protocol, and adds shortcuts of its own, some of which are checked only on samples.
 """

@@ -34,16 +34,18 @@ SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.
 """Matches the imports of the first release, which lack the package's name."""
 
 ROLES: tuple[tuple[str, Subject | None], ...] = (
-    ("spec/freedoms.py */findings/remedies.py checker/conform/* */model/calls/*", "suite"),
-    ("spec/clauses.py spec/sentences.py spec/words.py */findings/freedoms.py", None),
-    ("*/defects/defects.py */defects/seeding.py */defects/harms.py */mechanisms/goals.py", "law"),
-    ("*/model/defects/* */mechanisms/formatting.py */mechanisms/limits.py", None),
+    ("spec/freedoms.py */fixes/trial_fixes.py checker/conform/* */malachi/calls/*", "suite"),
+    ("*/common/terms.py */common/json_schemas.py */common/wire_codecs.py", "suite"),
+    ("checker/generated/*.jsonl", "suite"),
+    ("spec/clauses.py spec/sentences.py spec/words.py */mechanisms/freedoms.py", None),
+    ("*/malachi/defects/defects.py */malachi/defects/seeding.py */mechanisms/goals.py", "law"),
+    ("*/defects/* */defect_harms.toml */mechanisms/formatting.py */mechanisms/limits.py", None),
     ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */mechanisms/progress.py", "law"),
-    ("spec/* reference/* */model/cluster/* */model/mechanisms/*", "code"),
+    ("spec/* reference/* */malachi/cluster/* */malachi/mechanisms/*", "code"),
     ("*/scopes/building.py */scopes/naming.py", "code"),
-    ("*/network/wording.py */network/codecs.py", None),
-    ("*/model/network/*", "law"),
-    ("*/model/scopes/* */model/findings/* */model/invariants/* */model/promises/*", "law"),
+    ("*/playing/wording.py */formats/codecs.py */malachi/random/*", None),
+    ("*/model/target/* */model/malachi/* */model/common/* */model/scopes/*", "law"),
+    ("*/parallel/parallel_searches.py", "law"),
 )
 """Path patterns that classify each source file, such as code, invariant or conformance suite.
 

@@ -4,13 +4,13 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any
 
-from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.scope_cases import (
     CaseModel,
     all_laws_as_broken,
     run_scope_case,
 )
+from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from itertools import takewhile, zip_longest
 from typing import Any
 
-from malachi_model.checker.conform.mismatches import format_truncated
+from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.checker.tools.compare.culprits import FunctionCall, find_cause, record_calls

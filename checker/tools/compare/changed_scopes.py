@@ -4,8 +4,8 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.conform.mismatches import format_truncated
-from malachi_model.checker.conform.phrases import with_short_ids
+from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
+from malachi_model.checker.conform.frontend.checking.phrases import with_short_ids
 from malachi_model.checker.model.cases import case_types, scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, ScopeStep

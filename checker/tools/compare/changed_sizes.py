@@ -11,9 +11,9 @@ from functools import cached_property
 from itertools import pairwise
 from operator import getitem
 
-from malachi_model.checker.model.scopes.scope_levels import Size
+from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.state_texts import label_text, state_text
+from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
@@ -33,7 +33,7 @@ Both versions are searched in plain Python, which has to finish in seconds.
 """
 MOST_SECONDS = 20
 """The time after which the searches for new and lost states are given up."""
-RECORD = ("checker/model/scopes/scopes.toml", "checker/model/scopes/layers.txt")
+RECORD = ("checker/model/scopes/scopes.toml", "checker/generated/layers.txt")
 
 
 class Reachable:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.report.protocol_titles import protocol_with
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,

@@ -12,9 +12,13 @@ from traceback import walk_tb
 from types import FrameType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.scopes.naming import is_scripted, settings_named, with_repairs
+from malachi_model.checker.model.malachi.scopes.naming import (
+    is_scripted,
+    settings_named,
+    with_repairs,
+)
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, no_such_scope, scope_named
-from malachi_model.checker.report.citations import citations_in_file, python_files
+from malachi_model.checker.report.lookup.citations import citations_in_file, python_files
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress

@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass, field
 from itertools import groupby
 from typing import Literal
 
-from malachi_model.checker.conform.reports.markdown import escape
+from malachi_model.checker.conform.frontend.reports.markdown import escape
 from malachi_model.checker.support.ci_formats import markdown_verdict
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted, printable

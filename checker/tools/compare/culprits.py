@@ -20,7 +20,7 @@ from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = (*MODELLED, "checker/world")
-FINDINGS = "checker/model/findings/findings.toml"
+FINDINGS = "checker/model/malachi/counterexamples/findings.toml"
 REPAIRS = "reference/repairs.py"
 STEPS = "checker/world/clients/steps.py"
 """The file whose functions are never named as the cause of a difference between versions.
@@ -77,7 +77,8 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
     def record_call_or_return(frame: FrameType, event: str, answer: object) -> None:
         code = frame.f_code
         path = version.path_of(code.co_filename) or ""
-        if not path.startswith(RECORDED) or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
+        is_recorded = path.startswith(RECORDED) or current_path(path).startswith(RECORDED)
+        if not is_recorded or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
             return
         if event == "call":
             clauses = clauses_of(code) or (stack[-1].clauses if stack else ())

@@ -8,7 +8,7 @@ from enum import Enum
 from functools import cache
 from typing import Any
 
-from malachi_model.checker.conform.mismatches import format_value
+from malachi_model.checker.conform.frontend.checking.mismatches import format_value
 from malachi_model.checker.support.differences import ABSENT, PathChange
 from malachi_model.checker.tools.compare.results import SIDES, Gap
 

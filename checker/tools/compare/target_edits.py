@@ -13,11 +13,11 @@ from malachi_model.checker.tools.compare.changed_code import Sources, current_pa
 ROLES = "reference/target/"
 OF_THE_TARGET = (
     ROLES,
-    "checker/model/network/",
+    "checker/model/target/",
     "checker/conform/roles/",
     "checker/model/scopes/generated.toml",
 )
-NEVER_RUN = (".md", ".svg", "spec/statements.toml", "scopes/counts.txt", "scopes/layers.txt")
+NEVER_RUN = (".md", ".svg", "spec/statements.toml", "generated/counts.txt", "generated/layers.txt")
 """How the paths of chapters and of recorded numbers end. An accepted edit changes them too."""
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
 CHECK_THE_EDIT = (

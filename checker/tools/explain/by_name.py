@@ -3,13 +3,16 @@
 from collections.abc import Iterator, Mapping
 from functools import cache
 
-from malachi_model.checker.model.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.defects.harms import HARMS, witness_defects
-from malachi_model.checker.model.findings.findings import FINDINGS, finding_named
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, finding_named
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.vacuity import why_vacuous
-from malachi_model.checker.report import explanations
-from malachi_model.checker.report.citations import spec_invariant_names
-from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
+from malachi_model.checker.report.lookup.citations import spec_invariant_names
+from malachi_model.checker.report.malachi.bugs import explanations
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    KnownInvariant,
+    searched_invariants,
+)
 from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words, premises
 
@@ -114,7 +117,7 @@ def precondition_facts(law: KnownInvariant) -> Iterator[tuple[str, str]]:
 
 def proof_fact(law: str) -> tuple[str, str]:
     """Return a (label, text) pair that says whether an invariant is proved, or only searched."""
-    from malachi_model.checker.prove.obligations import invariant_names  # noqa: PLC0415 - the solver is slow to import
+    from malachi_model.checker.prove.documented.obligations import invariant_names  # noqa: PLC0415 - the solver is slow to import
 
     if law in invariant_names():
         return "proved", f"for every integer: malachi-model prove {law}"
@@ -124,7 +127,7 @@ def proof_fact(law: str) -> tuple[str, str]:
 @cache
 def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
-    from malachi_model.checker.prove.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.prove.documented.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
 
     known = (name for name in spec_invariant_names() if name in invariant_names())
     names = (name for name in known if name not in searched_invariants())

@@ -9,45 +9,51 @@ from dataclasses import dataclass, fields
 from functools import cache
 from typing import get_args
 
-from malachi_model.checker.conform.defensive import DEFENSIVE
-from malachi_model.checker.conform.exhaustive import SOURCES
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS
-from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.scenarios import shipped_names, shipped_scenario
-from malachi_model.checker.conform.selected_walks import selected_walk, selected_walk_names
-from malachi_model.checker.model.calls.calls import CALLS, PROFILES
-from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
+from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    shipped_names,
+    shipped_scenario,
+)
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
+    selected_walk,
+    selected_walk_names,
+)
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
-from malachi_model.checker.model.defects.defects import defect_named
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS, target_defect_named
-from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.findings.bugs import BUGS, HOLES
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.repair_order import STEPS, repairs_needed_by
-from malachi_model.checker.model.network import wording
-from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.invariants.statements import (
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES
+from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
+from malachi_model.checker.model.malachi.calls.calls import CALLS, PROFILES
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import defect_named
+from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.target.invariants.statements import (
     ALL_INVARIANTS as TARGET_INVARIANTS,
 )
-from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
+from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
-from malachi_model.checker.report import glossary
-from malachi_model.checker.report.citations import CITED, ID, first_paragraph, implementers
-from malachi_model.checker.report.explanations import remedy_facts
-from malachi_model.checker.report.hole_overview import SUBJECTS, facts_of, finding_lines
-from malachi_model.checker.report.manual_search import search_manual, subject_of
-from malachi_model.checker.report.modes import mode_in_words
-from malachi_model.checker.report.spec_lookup import PAGES, find, properties
-from malachi_model.checker.report.target_defects import TargetResult, play_defect
-from malachi_model.checker.report.target_runs import script_lines
-from malachi_model.checker.report.target_stories import counterexample_lines
+from malachi_model.checker.report.lookup import glossary
+from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
+from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
+from malachi_model.checker.report.lookup.spec_lookup import PAGES, find, properties
+from malachi_model.checker.report.malachi.bugs.bug_overview import SUBJECTS, facts_of, finding_lines
+from malachi_model.checker.report.malachi.bugs.explanations import remedy_facts
+from malachi_model.checker.report.malachi.runs.modes import mode_in_words
+from malachi_model.checker.report.target.target_defects import TargetResult, play_defect
+from malachi_model.checker.report.target.target_runs import script_lines
+from malachi_model.checker.report.target.target_stories import counterexample_lines
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_clause
-from malachi_model.checker.tools.explorer.lessons import all_lessons
+from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
@@ -392,7 +398,7 @@ def word_catalogue(kind: str, definitions: Callable[[], glossary.Definitions]) -
 @cache
 def proof_invariants() -> Mapping[str, Callable[..., object]]:
     """Return by name the invariants of the proof for the repaired protocol."""
-    from malachi_model.checker.prove.durability.proof import PARTS  # noqa: PLC0415 - the solver is slow to import
+    from malachi_model.checker.prove.repaired.proof import PARTS  # noqa: PLC0415 - the solver is slow to import
 
     return {each.__name__: each for each in PARTS}
 

@@ -19,12 +19,12 @@ from shutil import copyfile, which
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile, ZipInfo
 
-from malachi_model.checker.model.findings.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.search import cache
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.checkouts import FROZEN, INSTALLED
 from malachi_model.checker.support.output import write_file
-from malachi_model.checker.tools.explorer import subjects
+from malachi_model.checker.tools.explorer.stepping import subjects
 
 VERSION = "314.0.8"
 INTEGRITY = (

@@ -7,20 +7,23 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.model.cases.scope_cases import NO_LAW
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.findings.assumptions import Assumption
-from malachi_model.checker.model.findings.findings import Finding
-from malachi_model.checker.model.findings.holes import hole_of
-from malachi_model.checker.model.promises.harm import INVARIANTS as GUARANTEES
-from malachi_model.checker.report.marked_steps import Change, marked_run
-from malachi_model.checker.report.messages import keep_relevant_holes
-from malachi_model.checker.report.sequence_diagrams import diagram_of_steps, sequence_svg
-from malachi_model.checker.report.shown_steps import ShownStep
-from malachi_model.checker.report.state_texts import state_text
-from malachi_model.checker.report.story_parts import DEFECT
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
+from malachi_model.checker.model.malachi.counterexamples.findings import Finding
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
+from malachi_model.checker.report.common.story_parts import DEFECT
+from malachi_model.checker.report.malachi.runs.marked_steps import Change, marked_run
+from malachi_model.checker.report.malachi.runs.messages import keep_relevant_holes
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
+    diagram_of_steps,
+    sequence_svg,
+)
+from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
+from malachi_model.checker.report.malachi.runs.state_texts import state_text
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
@@ -28,17 +31,14 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, decode_text
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explorer import links, open_run, subjects
-from malachi_model.checker.tools.explorer.case_stepping import CASE, NEXT
-from malachi_model.checker.tools.explorer.causes import cause_of
-from malachi_model.checker.tools.explorer.excerpts import unpack_excerpt
-from malachi_model.checker.tools.explorer.harms import Harm, harm_of
-from malachi_model.checker.tools.explorer.lessons import all_lessons, lessons
-from malachi_model.checker.tools.explorer.links import version
-from malachi_model.checker.tools.explorer.marks import Mark, as_sentence
-from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
-from malachi_model.checker.tools.explorer.picture import Box, draw_clusters, mark_changes
-from malachi_model.checker.tools.explorer.screen_types import (
+from malachi_model.checker.tools.explorer.event_logs.excerpts import unpack_excerpt
+from malachi_model.checker.tools.explorer.stepping import open_run, subjects
+from malachi_model.checker.tools.explorer.stepping.case_stepping import CASE, NEXT
+from malachi_model.checker.tools.explorer.stepping.causes import cause_of
+from malachi_model.checker.tools.explorer.stepping.harms import Harm, harm_of
+from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons, lessons
+from malachi_model.checker.tools.explorer.stepping.open_run import Walk, violations_of_run
+from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Guide,
     Panel,
     Screen,
@@ -46,8 +46,7 @@ from malachi_model.checker.tools.explorer.screen_types import (
     ShownViolation,
     clause_violation,
 )
-from malachi_model.checker.tools.explorer.snapshots import DrawnCluster
-from malachi_model.checker.tools.explorer.stages import (
+from malachi_model.checker.tools.explorer.stepping.stages import (
     FAULTS,
     Choice,
     ModelStepper,
@@ -55,7 +54,17 @@ from malachi_model.checker.tools.explorer.stages import (
     Stepper,
     readable,
 )
-from malachi_model.checker.tools.explorer.subjects import REMEDY, catalog, evidence_named, rule_menu
+from malachi_model.checker.tools.explorer.stepping.subjects import (
+    REMEDY,
+    catalog,
+    evidence_named,
+    rule_menu,
+)
+from malachi_model.checker.tools.explorer.views import links
+from malachi_model.checker.tools.explorer.views.links import version
+from malachi_model.checker.tools.explorer.views.marks import Mark, as_sentence
+from malachi_model.checker.tools.explorer.views.picture import Box, draw_clusters, mark_changes
+from malachi_model.checker.tools.explorer.views.snapshots import DrawnCluster
 from malachi_model.spec.premises import in_words
 
 OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
@@ -71,7 +80,7 @@ def handle_request(request: ScreenRequest) -> Screen:
     try:
         if not link.log and subjects.is_of_target(link.open, link.case):
             # The site compiles what it imports.
-            from malachi_model.checker.tools.explorer.target_screens import screen_of_target  # noqa: PLC0415 - slow to import
+            from malachi_model.checker.tools.explorer.target.target_screens import screen_of_target  # noqa: PLC0415 - slow to import
 
             return screen_of_target(link, request)
         return screen_of_log(link, request) if link.log else _apply_request(Walk(link), request)
@@ -376,7 +385,7 @@ def link_with_file(name: str, text: str) -> links.Link:
     if not OF_A_LOG.search(text.encode()):
         return links.Link(case=links.pack(text))
     # The site compiles what it imports, and most readers open no log.
-    from malachi_model.checker.tools.explorer.log_excerpts import excerpt_of_text  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.tools.explorer.event_logs.log_excerpts import excerpt_of_text  # noqa: PLC0415 - slow to import
 
     return links.Link(version=version(), log=excerpt_of_text(name, text).pack())
 

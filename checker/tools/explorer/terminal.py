@@ -11,10 +11,8 @@ from textwrap import wrap
 from malachi_model.checker.support.output import flush_stdout, is_terminal, say
 from malachi_model.checker.support.wording import printable
 from malachi_model.checker.tools.explorer import screens
-from malachi_model.checker.tools.explorer.links import ExplorerError
-from malachi_model.checker.tools.explorer.open_run import SECONDS
-from malachi_model.checker.tools.explorer.picture import Box
-from malachi_model.checker.tools.explorer.screen_types import (
+from malachi_model.checker.tools.explorer.stepping.open_run import SECONDS
+from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Film,
     Guide,
     Panel,
@@ -22,7 +20,9 @@ from malachi_model.checker.tools.explorer.screen_types import (
     ScreenRequest,
     ShownViolation,
 )
-from malachi_model.checker.tools.explorer.subjects import MenuEntry, catalog
+from malachi_model.checker.tools.explorer.stepping.subjects import MenuEntry, catalog
+from malachi_model.checker.tools.explorer.views.links import ExplorerError
+from malachi_model.checker.tools.explorer.views.picture import Box
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."

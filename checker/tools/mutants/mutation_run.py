@@ -208,14 +208,15 @@ REACHES = (
 )
 """The modules that run the reference. A test file is used on mutants only if it imports one."""
 OTHERS = (
-    *("search/", "commands/", "observe/", "tools/mutants/", "tools/explorer/", "spec/test_invar"),
-    *("model/cases/test_replay_", "model/promises/test_harm", "model/scopes/test_modes"),
-    *("prove/test_target_proof", "target/test_target_simulate"),
+    *("search/", "commands/", "observe/", "tools/mutants/", "spec/test_invar"),
+    "tools/explorer/test_explorer",
+    *("model/cases/test_replay_", "model/malachi/guarantees/test_harm", "model/scopes/test_modes"),
+    "prove/target/test_target_proof",
 )
 """The path prefixes of the checker's own test files, which are not run against mutants.
 
 These tests run searches, and searching the scopes directly catches the same mutants sooner. The
-last two also look at the roles' code, for its constants or its hash, and the probes change that.
+last one also looks at the roles' code, for its constants or its hash, and the probes change that.
 """
 CHUNK = 40
 """The number of tests whose coverage is measured in one request."""

@@ -4,11 +4,11 @@ from collections.abc import Iterator, Mapping
 
 from docutils import nodes
 
-from malachi_model.checker.report.citations import SourcePlace
-from malachi_model.checker.report.stories import Story
+from malachi_model.checker.report.lookup.citations import SourcePlace
+from malachi_model.checker.report.malachi.bugs.stories import Story
 from malachi_model.checker.tools.site import elements
 from malachi_model.checker.tools.site.elements import Inline, code, link, source_link
-from malachi_model.checker.tools.traceability.clauses import ClauseRow
+from malachi_model.checker.tools.traceability.rule_links import ClauseRow
 from malachi_model.spec.clauses import TARGET, Clause, clauses
 
 TESTS = 3
@@ -71,7 +71,7 @@ def _clause_links(row: ClauseRow, told: Mapping[str, Story]) -> Iterator[tuple[s
     yield "Counterexamples", links
     if row.mutant is not None and not row.defects:
         yield "Mutant that a test catches", [code(row.mutant.change)]
-    own = (f"tests/reference/test_{clause.chapter}", f"tests/{clause.chapter}/")
+    own = (f"tests/reference/test_{clause.chapter}", f"tests/reference/{clause.chapter}/")
     tests = sorted(row.tests, key=lambda place: not place.file.startswith(own))
     lines: list[Inline] = [source_link(_name_in_words(each), each) for each in tests[:TESTS]]
     if len(tests) > TESTS:

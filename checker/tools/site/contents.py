@@ -5,16 +5,16 @@ from functools import partial
 
 from docutils import nodes
 
-from malachi_model.checker.conform.reports.event_stream import RunEvents
-from malachi_model.checker.report.citations import ROOT, is_checkout
+from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
 from malachi_model.checker.report.diagrams import GraphDrawing, drawings
-from malachi_model.checker.report.spec_lookup import PAGES
-from malachi_model.checker.report.stories import Story
+from malachi_model.checker.report.lookup.citations import ROOT, is_checkout
+from malachi_model.checker.report.lookup.spec_lookup import PAGES
+from malachi_model.checker.report.malachi.bugs.stories import Story
 from malachi_model.checker.tools.site import evidence, manual
 from malachi_model.checker.tools.site.book import Book, LinkTarget, Sidebar, SitePage
 from malachi_model.checker.tools.site.chapters import annotate_clauses, list_target_clauses
 from malachi_model.checker.tools.site.elements import link, paragraph, section
-from malachi_model.checker.tools.traceability.clauses import ClauseRow, available_rows
+from malachi_model.checker.tools.traceability.rule_links import ClauseRow, available_rows
 from malachi_model.spec.clauses import TARGET, TARGET_PAGES, clauses
 
 PICTURES = {

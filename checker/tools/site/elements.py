@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from docutils import nodes
 
-from malachi_model.checker.report.citations import SourcePlace
+from malachi_model.checker.report.lookup.citations import SourcePlace
 
 Inline = str | nodes.Node
 CODE = re.compile(r"`([^`]+)`")

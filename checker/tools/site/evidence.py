@@ -6,18 +6,18 @@ from dataclasses import replace
 
 from docutils import nodes
 
-from malachi_model.checker.conform.reports.event_stream import RunEvents
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.findings.bugs import BUGS, FIRST
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.plan import PLAN
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.malachi.bugs.plan import PLAN
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
-from malachi_model.checker.report import hole_overview, stories
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
-from malachi_model.checker.report.hole_overview import bug_count_sentence, facts_of
-from malachi_model.checker.report.spec_lookup import find
-from malachi_model.checker.tools.explorer.lessons import Lesson, lessons, target_lessons
+from malachi_model.checker.report.lookup.spec_lookup import find
+from malachi_model.checker.report.malachi.bugs import bug_overview, stories
+from malachi_model.checker.report.malachi.bugs.bug_overview import bug_count_sentence, facts_of
+from malachi_model.checker.tools.explorer.stepping.lessons import Lesson, lessons, target_lessons
 from malachi_model.checker.tools.site import table_rows
 from malachi_model.checker.tools.site.elements import (
     Inline,
@@ -32,7 +32,7 @@ from malachi_model.checker.tools.site.elements import (
     table,
 )
 from malachi_model.checker.tools.site.table_rows import TableRow
-from malachi_model.checker.tools.traceability.clauses import ClauseRow
+from malachi_model.checker.tools.traceability.rule_links import ClauseRow
 from malachi_model.spec.clauses import CHAPTERS, clause_of
 
 EXPLORER = "explorer/index.html"
@@ -101,7 +101,7 @@ def _step_items(told: stories.DisplayedRun) -> Iterator[nodes.list_item]:
 def findings_page() -> nodes.section:
     """Return the page of Malachi's bugs and the other holes, which begins with their table."""
     known = {each.name: each for each in FINDINGS}
-    cells = map(hole_overview.bug_row, BUGS.values())
+    cells = map(bug_overview.bug_row, BUGS.values())
     rows = (
         row([[link(name, f"findings.html#{name}")], *([it] for it in rest)])
         for name, *rest in cells
@@ -109,19 +109,19 @@ def findings_page() -> nodes.section:
     page = section(
         "Known bugs and counterexamples",
         paragraph(f"{bug_count_sentence()} Fix these first: {', '.join(FIRST)}."),
-        table(hole_overview.COLUMNS, rows),
-        paragraph(f"{hole_overview.LEGEND} The last column is the step of the plan that fixes it."),
+        table(bug_overview.COLUMNS, rows),
+        paragraph(f"{bug_overview.LEGEND} The last column is the step of the plan that fixes it."),
         plan_section(),
     )
-    for each in hole_overview.SUBJECTS.values():
-        lines = hole_overview.finding_lines(each).items()
+    for each in bug_overview.SUBJECTS.values():
+        lines = bug_overview.finding_lines(each).items()
         variants = {name: [f"{name}: {text} ({known[name].steps} steps)"] for name, text in lines}
         said = definition_list((label, [text]) for label, text in facts_of(each).items())
         listed = [bullets(variants)] if variants else []
         page += section(f"{each.name}: {each.title}", said, *listed, anchor=each.name)
     broken = {
         name: [f"{name} breaks `{each.name}`: {each.sentence}. Without it, {known[name].seen_as}."]
-        for name, each in hole_overview.assumed_findings().items()
+        for name, each in bug_overview.assumed_findings().items()
     }
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
     page += section("Assumptions, not bugs", paragraph(words), bullets(broken), anchor="assumed")

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from importlib.resources import files
 from pathlib import Path
 
-from malachi_model.checker.conform.reports import event_stream
-from malachi_model.checker.conform.scenarios import shipped_scenarios
+from malachi_model.checker.conform.frontend.reports import event_stream
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
-from malachi_model.checker.report.spec_lookup import find, names
-from malachi_model.checker.tools.traceability.clauses import ClauseRow, row_cells
+from malachi_model.checker.report.lookup.spec_lookup import find, names
+from malachi_model.checker.tools.traceability.rule_links import ClauseRow, row_cells
 from malachi_model.spec.clauses import clauses
 
 

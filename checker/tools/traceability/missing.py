@@ -4,30 +4,34 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from malachi_model.checker.conform.arguments import ARGUMENTS, DRAWN
-from malachi_model.checker.model.calls.calls import CALLS
-from malachi_model.checker.model.cluster.cluster import ACTS
-from malachi_model.checker.model.cluster.scripts import LINE, kinds_of_acts
-from malachi_model.checker.model.promises.harm import INVARIANTS
-from malachi_model.checker.model.scopes.naming import parse_name, settings_named
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.conform.frontend.scenarios.arguments import ARGUMENTS, DRAWN
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.scripts import LINE, kinds_of_acts
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report.citations import ROOT, require_checkout
-from malachi_model.checker.report.endings import (
+from malachi_model.checker.report.common.endings import (
     exit_code_for_gaps,
 )
+from malachi_model.checker.report.lookup.citations import ROOT, require_checkout
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.traceability.clauses import clause_rows, unmentioned_names
+from malachi_model.checker.tools.traceability.rule_links import clause_rows, unmentioned_names
 
 NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
     (CALLS, "docs/reference/calls.md", "a row"),
     (CALLS.keys() - {"domain_violations_over"}, "checker/conform/suites/*.toml", "a scenario"),
     (CALLS, "checker/conform/adapters/malachi.exs", "a handler"),
     (INVARIANTS, "docs/reference/promises.md", "a row"),
-    (INVARIANTS, "tests/support/law_cases_harm.py", "answers for which it holds and fails"),
-    (INVARIANTS, "checker/model/defects/harms.toml", "a defect that breaks it, under `witness`"),
+    (INVARIANTS, "tests/support/invariants/cases_harm.py", "answers for which it holds and fails"),
+    (
+        INVARIANTS,
+        "checker/model/scopes/defect_harms.toml",
+        "a defect that breaks it, under `witness`",
+    ),
 )
 """Names, the files of which one has to mention each name, and what to add there."""
 
@@ -47,7 +51,8 @@ def missing_draws() -> Iterator[str]:
     """Yield a line for each argument of a call for which random scenarios cannot draw a value."""
     for name in sorted(CALLS.keys() - DRAWN.keys() - {"open"}):
         for each in sorted(CALLS[name].arguments.keys() - ARGUMENTS.keys()):
-            yield f"{name}: add a way to draw `{each}` in checker/conform/arguments.py"
+            file = "checker/conform/frontend/scenarios/arguments.py"
+            yield f"{name}: add a way to draw `{each}` in {file}"
 
 
 def missing_rows_of_acts(root: Path) -> Iterator[str]:

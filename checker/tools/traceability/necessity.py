@@ -13,17 +13,25 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
-from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.defects.harms import HARMS, witness_of
-from malachi_model.checker.model.defects.seeding import Defect, all_checks, judged_by, law_names_of
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.mechanisms.goals import scope_kind
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.seeding import (
+    Defect,
+    all_checks,
+    judged_by,
+    law_names_of,
+)
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.counts import recorded_counts
-from malachi_model.checker.model.scopes.naming import is_scripted, settings_named
+from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import why_never_met, why_vacuous
-from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    KnownInvariant,
+    searched_invariants,
+)
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Parts, ProgressGoal, Step, StepLaw
 from malachi_model.checker.search.report import Report

@@ -3,20 +3,23 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass
 
-from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import is_checkout, spec_invariant_names
-from malachi_model.checker.report.endings import (
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.report.common.endings import (
     DOCUMENTED,
     end_with_json,
     end_with_verdict,
     interrupted_items,
     recorded_item,
 )
-from malachi_model.checker.report.explanations import KnownInvariant, searched_invariants
+from malachi_model.checker.report.lookup.citations import is_checkout, spec_invariant_names
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    KnownInvariant,
+    searched_invariants,
+)
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, run_in_parallel, say, write_file
@@ -63,7 +66,9 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
             yield Exempt(name, PROVED, f"malachi-model prove {name}")
         elif name in OF_REPAIRS:
             yield Exempt(
-                name, OF_A_REPAIR, "python -m pytest tests/model/cluster/test_repairs_invariants.py"
+                name,
+                OF_A_REPAIR,
+                "python -m pytest tests/model/malachi/cluster/test_repairs_invariants.py",
             )
         elif not known.scopes:
             yield Exempt(name, TEMPTING, f"malachi-model findings {broken[name]}")
@@ -71,7 +76,9 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
             assert not any(map(necessity.is_protocol_scope, known.scopes)), (
                 f"{name} is checked in a scope but is not listed"
             )
-            yield Exempt(name, MEASURE, "python -m pytest tests/model/mechanisms/test_fencecore.py")
+            yield Exempt(
+                name, MEASURE, "python -m pytest tests/model/malachi/mechanisms/test_fencecore.py"
+            )
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,13 +12,13 @@ from functools import cache
 from pathlib import Path
 from typing import Literal
 
-from malachi_model.checker.model.defects.seeding import all_checks
+from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.report.citations import ROOT, python_files, require_checkout
-from malachi_model.checker.report.endings import (
+from malachi_model.checker.report.common.endings import (
     exit_code_for_gaps,
 )
-from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.report.lookup.citations import ROOT, python_files, require_checkout
+from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say

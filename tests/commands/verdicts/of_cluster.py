@@ -2,7 +2,7 @@
 
 import sys
 
-from malachi_model.checker.conform.channel import ChannelError
+from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.observe.simulation import campaign
 from malachi_model.checker.observe.simulation.implementations import AdapterMember
 from tests.commands.verdicts.example import Example

@@ -10,8 +10,8 @@ import pytest
 from junitparser import JUnitXml
 
 from malachi_model.checker.commands.main import run
-from tests.support.junit_files import is_red, schema_errors
-from tests.support.schemas import validator
+from tests.support.outputs.junit_files import is_red, schema_errors
+from tests.support.outputs.schemas import validator
 
 COMMANDS = (
     "check",

@@ -13,16 +13,16 @@ from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.reports.markdown import MOST_BYTES
+from malachi_model.checker.conform.frontend.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
 from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
-from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
-from malachi_model.checker.conform.roles.skeleton import role_skeleton
-from malachi_model.checker.model.calls.terms import MalformedError, to_json_line
-from malachi_model.checker.model.network.envelopes import read_event, role_schema
+from malachi_model.checker.conform.roles.hosting.serving import RoleServer, serve_role
+from malachi_model.checker.conform.roles.hosting.skeleton import role_skeleton
+from malachi_model.checker.model.common.terms import MalformedError, to_json_line
+from malachi_model.checker.model.target.formats.envelopes import read_event, role_schema
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Checklist, Failed, conclude
-from tests.support.roles import ROLES, play, programs_of
+from tests.support.adapters.roles import ROLES, play, programs_of
 
 PAGE = (Path(__file__).parents[3] / "docs/reference/roles.md").read_text("utf-8")
 STORE = ["conform", "run", "--role", "store"]

@@ -13,9 +13,9 @@ from malachi_model.checker.conform.roles.default_runs import (
 )
 from malachi_model.checker.model.cases.case_files import load_case
 from malachi_model.checker.model.cases.target_cases import revision_of
-from malachi_model.checker.model.network.random.random_runs import play_seed
-from malachi_model.checker.model.network.simulator.nodes import roles_in
-from malachi_model.checker.model.network.simulator.revisions import LATEST, frozen
+from malachi_model.checker.model.target.random.random_runs import play_seed
+from malachi_model.checker.model.target.simulator.nodes import roles_in
+from malachi_model.checker.model.target.simulator.revisions import LATEST, frozen
 from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
 from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, case_name_of, target_mutants
 

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.conform.roles.frontend_races import FRONTEND_RACES
-from malachi_model.checker.conform.roles.jobs import retired_heads
+from malachi_model.checker.conform.roles.checking.jobs import retired_heads
+from malachi_model.checker.conform.roles.scenarios.frontend_races import FRONTEND_RACES
 from malachi_model.reference.target import closing, frontend, jobs
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Tick
 from malachi_model.spec.maps import Map
-from tests.support.roles import first_failure, play, programs_of
+from tests.support.adapters.roles import first_failure, play, programs_of
 
 
 def message_of(event):

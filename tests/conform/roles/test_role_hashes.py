@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from malachi_model.checker.conform.roles.hash_races import hash_races
+from malachi_model.checker.conform.roles.scenarios.hash_races import hash_races
 from malachi_model.checker.conform.roles.trials import play_race
-from malachi_model.checker.model.network.simulator.nodes import Roles
+from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import ring, values
-from tests.support.roles import first_failure, programs_of
+from tests.support.adapters.roles import first_failure, programs_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("role", ["vnode", "frontend"])]
 

@@ -10,12 +10,12 @@ from malachi_model.checker.conform.roles.default_runs import (
     play_counterexample,
     plays_named,
 )
-from malachi_model.checker.conform.roles.serving import RoleServer
-from malachi_model.checker.model.defects.target.catalogue import target_defect_named
-from malachi_model.checker.report.target_runs import save_run
+from malachi_model.checker.conform.roles.hosting.serving import RoleServer
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
+from malachi_model.checker.report.target.target_runs import save_run
 from testbed.mutants.role_mutants import MutatedRole, Outcome, Recording, porting_mutants
 from testbed.mutants.run_selection import select
-from tests.support.roles import first_failure, programs_of
+from tests.support.adapters.roles import first_failure, programs_of
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +85,9 @@ def test_a_program_that_misreads_a_field_fails(role, field, change, race, tmp_pa
 
 def test_each_selected_run_exists():
     for role, names in json.loads(SELECTED.read_text("utf-8")).items():
-        assert set(names) <= set(default_names([role])), "run `python -m bench.role_runs`"
+        assert set(names) <= set(default_names([role])), (
+            "run `python -m bench.generators.role_runs`"
+        )
 
 
 def test_a_run_is_selected_for_a_mutant_that_the_fixed_ones_miss():

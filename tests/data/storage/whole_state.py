@@ -3,9 +3,9 @@
 import sys
 from dataclasses import replace
 
-from malachi_model.checker.conform.roles.serving import RoleServer, serve_role
-from malachi_model.checker.model.network.cached_codecs import CachedCodecs
-from malachi_model.checker.model.network.codecs import field_types
+from malachi_model.checker.conform.roles.hosting.serving import RoleServer, serve_role
+from malachi_model.checker.model.target.formats.cached_codecs import CachedCodecs
+from malachi_model.checker.model.target.formats.codecs import field_types
 
 CODECS = CachedCodecs(is_brief=True)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.commands.core import check_selection
+from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
@@ -21,13 +21,13 @@ from malachi_model.checker.model.cases.exporting import (
 )
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_case
-from malachi_model.checker.model.findings.findings import finding_named
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
-from tests.support.schemas import validator
-from tests.support.toy_models import relay
+from tests.support.outputs.schemas import validator
+from tests.support.searches.toy_models import relay
 
 DATA = Path(__file__).parents[2] / "data" / "cases"
 STORED = sorted(DATA.rglob("*.toml"))

@@ -6,16 +6,16 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.terms import MalformedError
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import CaseResult
 from malachi_model.checker.model.cases.exporting import export_case, export_trace
-from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
-from tests.support.recorded_cases import case_expecting
-from tests.support.schemas import validator
+from tests.support.cases.recorded_cases import case_expecting
+from tests.support.outputs.schemas import validator
 
 SEGMENT = '[["t", 0], 0]'
 INCIDENTS = Path(__file__).parents[2] / "data" / "incidents"

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform import configuration
+from malachi_model.checker.conform.frontend.runner import configuration
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml
@@ -19,7 +19,7 @@ from tests.model.cases.test_cases_invariants import (
     rolled,
     told,
 )
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 ROUNDS = {
     "different values": lambda n: [produce(f"v{n}", f"k{n}")],

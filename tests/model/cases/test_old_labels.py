@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
-from malachi_model.checker.model.scopes.building import build_model
-from malachi_model.checker.model.scopes.naming import settings_named
+from malachi_model.checker.model.malachi.scopes.building import build_model
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
-from malachi_model.checker.tools.explorer.stages import ModelStepper
+from malachi_model.checker.tools.explorer.stepping.stages import ModelStepper
 from testbed.releases import released
 
 BATCH = r"f\d\.\d"

@@ -14,8 +14,8 @@ from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.support.exits import Exit
-from tests.support.recordings import Line, exit_code_of, lines_of, path_of, written
-from tests.support.schemas import validator
+from tests.support.cases.recordings import Line, exit_code_of, lines_of, path_of, written
+from tests.support.outputs.schemas import validator
 
 CASE = Path(__file__).parents[2] / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
 SCHEMA = validator("recording")

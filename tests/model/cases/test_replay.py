@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.model.cases.deviations import Deviations, known_deviations
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
 from malachi_model.spec.clauses import clause_of
-from tests.support.recordings import exit_code_of
+from tests.support.cases.recordings import exit_code_of
 
 TRACES = Path(__file__).parents[2] / "data" / "traces"
 NOTHING_KNOWN = Deviations("", {}, ())

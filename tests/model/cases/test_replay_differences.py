@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.model.calls.terms import Term
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
-from tests.support.recordings import Line, changed, exit_code_of, lines_of, put, written
+from malachi_model.checker.model.common.terms import Term
+from tests.support.cases.recordings import Line, changed, exit_code_of, lines_of, put, written
 
 ROLL = "189"
 """Two frontends share a head, which rolls: heads, rolls, fences, seals and a refusal."""

@@ -13,7 +13,15 @@ from hypothesis import strategies as st
 
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, UnreadableError, parse_line
-from tests.support.recordings import Line, changed, exit_code_of, lines_of, path_of, put, written
+from tests.support.cases.recordings import (
+    Line,
+    changed,
+    exit_code_of,
+    lines_of,
+    path_of,
+    put,
+    written,
+)
 
 NUMBER = "189"
 GOOD = path_of("188")

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases import replaying
 from malachi_model.checker.model.cases.recordings import find_recordings
 from malachi_model.checker.model.cases.replaying import replay_call, replay_paths
-from tests.support.recordings import TRACES, exit_code_of, lines_of, path_of, put, written
+from tests.support.cases.recordings import TRACES, exit_code_of, lines_of, path_of, put, written
 
 RANDOM = TRACES / "random"
 GOOD = path_of("188")

@@ -5,12 +5,17 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.calls import recorded_calls
-from malachi_model.checker.model.calls import recorded_calls as shown
-from malachi_model.checker.model.calls.recording_codecs import PLANE, STATE, STORE, codec_for
-from malachi_model.checker.model.calls.terms import MalformedError, Term, fields
-from malachi_model.checker.model.cases import broken_clauses
+from malachi_model.checker.model.cases import broken_rules
 from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.common.terms import MalformedError, Term, fields
+from malachi_model.checker.model.malachi.calls import recorded_calls
+from malachi_model.checker.model.malachi.calls import recorded_calls as shown
+from malachi_model.checker.model.malachi.calls.recording_codecs import (
+    PLANE,
+    STATE,
+    STORE,
+    codec_for,
+)
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, sharded, single, submit, submit_to
 from malachi_model.spec import commands, replies
@@ -26,7 +31,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
     VnodeId,
 )
-from tests.support.recordings import TRACES, Line
+from tests.support.cases.recordings import TRACES, Line
 
 PATHS = sorted(TRACES.rglob("*.jsonl"))[::12]
 RANGE = RangeId(TopicName("t"), Sequence(0))
@@ -160,4 +165,4 @@ def test_a_recorded_view_keeps_what_recordings_do_not_show() -> None:
 
 
 def test_every_call_of_the_format_names_its_clause() -> None:
-    assert set(broken_clauses.CALLS) == set(CALLS)
+    assert set(broken_rules.CALLS) == set(CALLS)

@@ -4,16 +4,16 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster.cluster import ACTS, TASKS
-from malachi_model.checker.model.cluster.settings import UNRELIABLE
-from malachi_model.checker.model.defects.harms import CLIENT_SCOPES
-from malachi_model.checker.model.sampling import drawing
-from malachi_model.checker.model.sampling.campaign import Sample
-from malachi_model.checker.model.scopes.scope_levels import Level
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TASKS
+from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
+from malachi_model.checker.model.malachi.random import drawing
+from malachi_model.checker.model.parallel.campaign import Sample
+from malachi_model.checker.model.scopes.defect_harms import CLIENT_SCOPES
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
-from tests.support.branches import LISTED, all_branches_reached, missed_branches
+from tests.support.harness.branches import LISTED, all_branches_reached, missed_branches
 
 pytestmark = pytest.mark.slow
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_selection
+from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.seeding import build_without_laws
+from malachi_model.checker.model.malachi.defects.seeding import build_without_laws
 from malachi_model.checker.model.scopes import counts, sizes
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
@@ -22,10 +22,11 @@ LAW = next(name for name, each in RECORD[NAME].items() if each.met not in {"0", 
 @pytest.fixture
 def record(tmp_path, monkeypatch):
     """A copy of the record, which `check` reads and writes in place of the checkout's."""
-    for name in ("counts.txt", "scopes.toml", "layers.txt"):
-        (tmp_path / name).write_bytes((sizes.FOLDER / name).read_bytes())
+    for file in (counts.PATH, sizes.FOLDER / "scopes.toml", sizes.GENERATED / "layers.txt"):
+        (tmp_path / file.name).write_bytes(file.read_bytes())
     monkeypatch.setattr(counts, "PATH", tmp_path / "counts.txt")
     monkeypatch.setattr(sizes, "FOLDER", tmp_path)
+    monkeypatch.setattr(sizes, "GENERATED", tmp_path)
     counts.recorded_counts.cache_clear()
     yield counts.PATH
     counts.recorded_counts.cache_clear()

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.scopes.naming import is_scripted
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     BEYOND,

@@ -1,12 +1,12 @@
-"""Searches up to symmetry agree with whole ones: a quick part of `bench.agreement`."""
+"""Searches up to symmetry agree with whole ones: a quick part of `bench.cross_checks.agreement`."""
 
 from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from testbed.agreement import compared
-from tests.support.toy_models import relay
+from tests.support.searches.toy_models import relay
 
 pytestmark = pytest.mark.slow
 

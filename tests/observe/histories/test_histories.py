@@ -18,13 +18,13 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.generated_histories import DAMAGES, SHAPES, Cluster, SplitTopic, compared
-from tests.support.client_histories import Line, consume, page, produce, rec, whole
-from tests.support.sampling import sample_and_sweep
-from tests.support.schemas import validator
+from tests.support.clusters.client_histories import Line, consume, page, produce, rec, whole
+from tests.support.harness.sampling import sample_and_sweep
+from tests.support.outputs.schemas import validator
 
 DATA = Path(__file__).parents[2] / "data" / "histories"
 SCHEMA = validator("history")

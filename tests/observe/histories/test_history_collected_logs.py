@@ -29,7 +29,7 @@ from tests.observe.histories.test_history_formats import (
     producer,
     stored,
 )
-from tests.support.foreign_histories import consumer_log, written
+from tests.support.clusters.foreign_histories import consumer_log, written
 
 LOGS = Path(__file__).parents[2] / "data" / "histories" / "logs"
 READ = polled(1, "[0 0] [1 1] [2 2]")

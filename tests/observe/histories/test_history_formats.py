@@ -16,7 +16,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.edn_text import edn
-from tests.support.foreign_histories import (
+from tests.support.clusters.foreign_histories import (
     FAULTS,
     Cluster,
     Story,
@@ -28,7 +28,7 @@ from tests.support.foreign_histories import (
     story,
     written,
 )
-from tests.support.sampling import sample_and_sweep
+from tests.support.harness.sampling import sample_and_sweep
 
 
 def judged(*arguments: object) -> int:

@@ -40,11 +40,11 @@ from tests.observe.histories.test_history_formats import (
     producer,
     stored,
 )
-from tests.support import foreign_histories as foreign
-from tests.support.client_histories import consume, page, produce, whole
-from tests.support.foreign_histories import consumer_log, written
-from tests.support.sampling import sample_and_sweep
-from tests.support.schemas import validator
+from tests.support.clusters import foreign_histories as foreign
+from tests.support.clusters.client_histories import consume, page, produce, whole
+from tests.support.clusters.foreign_histories import consumer_log, written
+from tests.support.harness.sampling import sample_and_sweep
+from tests.support.outputs.schemas import validator
 
 with tarfile.open(Path(__file__).parents[2] / "data" / "histories" / "reported.tar.xz") as archive:
     TEXTS = {each.name: archive.extractfile(each).read().decode() for each in archive}

@@ -31,7 +31,7 @@ from malachi_model.checker.observe.live.demo.g3 import G3Session
 from malachi_model.checker.observe.live.demo.real_time import RequestError, RunningCluster
 from malachi_model.checker.observe.live.demo.sessions import DemoSession
 from malachi_model.checker.observe.live.frames import ApiKey
-from tests.support.live_clusters import (
+from tests.support.clusters.live_clusters import (
     QUICK,
     SECRET,
     answering,

@@ -24,8 +24,8 @@ import pytest
 from malachi_model.checker.observe.live import client_programs, examples
 from malachi_model.checker.observe.live.client_programs import parse_reply
 from malachi_model.checker.observe.live.workload import Workload
-from tests.support.live_clusters import history_in, live
-from tests.support.schemas import validator
+from tests.support.clusters.live_clusters import history_in, live
+from tests.support.outputs.schemas import validator
 
 ROOT = Path(__file__).resolve().parents[3]
 BROKER = ROOT / "tests/data/live-clients/file_broker.py"

@@ -21,16 +21,16 @@ from junitparser import JUnitXml
 from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import read_events
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.fault_commands import read_plan
 from malachi_model.checker.observe.live.live_page import LETTER, SCREENS, fault_labels
 from malachi_model.checker.observe.live.timeline import FaultSpan
 from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
-from tests.support.live_clusters import MARKUP, history_in, live
-from tests.support.schemas import validator
-from tests.support.simulated_time import simulated_time
+from tests.support.clusters.live_clusters import MARKUP, history_in, live
+from tests.support.clusters.simulated_time import simulated_time
+from tests.support.outputs.schemas import validator
 
 FAULTS = {"kill", "pause", "cut-off", "lose-messages", "split", "merge"}
 FAILING = f"--demo --wrong D70 --seconds 1 --patience 0.3 --text '{MARKUP}'"
@@ -124,7 +124,7 @@ def action(tmp_path_factory):
     program = folder / "malachi-model" / "bin" / "malachi-model"
     program.parent.mkdir(parents=True)
     simulated = shlex.join(
-        [sys.executable, "-P", str(ROOT / "tests" / "support" / "simulated_time.py")]
+        [sys.executable, "-P", str(ROOT / "tests/support/clusters/simulated_time.py")]
     )
     program.write_text(f'#!/bin/sh\nexec {simulated} "$@"\n')
     program.chmod(0o700)

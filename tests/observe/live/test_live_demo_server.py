@@ -16,7 +16,7 @@ from malachi_model.checker.observe.live import frames, positions
 from malachi_model.checker.observe.live.connections import Address
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.frames import ApiKey, Push, Start
-from tests.support.live_clusters import Wire, demo, recorded
+from tests.support.clusters.live_clusters import Wire, demo, recorded
 
 RECORD = {"key": b"a", "value": b"1", "timestamp": 7, "headers": [{"name": b"h", "value": b"v"}]}
 READ = {"max": 0, "max_bytes": 1000, "accept": 1}

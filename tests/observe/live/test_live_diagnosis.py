@@ -9,7 +9,7 @@ import orjson
 import pytest
 import tinyhtml5
 
-from malachi_model.checker.observe.histories.history_judge import judge_history
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import FORMAT, read_events
 from malachi_model.checker.observe.live import live_page, live_report
 from malachi_model.checker.observe.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Diagnosis

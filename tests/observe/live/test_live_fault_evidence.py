@@ -17,9 +17,9 @@ from malachi_model.checker.observe.live import fault_commands
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.checker.observe.live.disturbances import Call, NodeCalls, is_noticed
 from malachi_model.checker.observe.live.timeline import FaultSpan
-from tests.support.live_clusters import SECRET, demo, history_in, live
-from tests.support.schemas import validator
-from tests.support.simulated_programs import NODES, REFUSED, TIMED_OUT, Broker, serving
+from tests.support.clusters.live_clusters import SECRET, demo, history_in, live
+from tests.support.clusters.simulated_programs import NODES, REFUSED, TIMED_OUT, Broker, serving
+from tests.support.outputs.schemas import validator
 
 pytestmark = pytest.mark.slow
 REAL, IDLE = "do = 'on'\nundo = 'off'", "do = '0'\nundo = '0'"

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from malachi_model.checker.observe.live import frames, positions
 from malachi_model.checker.observe.live.frames import ApiKey
-from tests.support.live_clusters import WIRE, recorded
+from tests.support.clusters.live_clusters import WIRE, recorded
 
 CONVERSATIONS = sorted(each.name.split(".")[0] for each in WIRE.glob("0*"))
 LAYOUTS = [frames.PUSH, frames.ERROR, *(each for pair in frames.LAYOUTS.values() for each in pair)]

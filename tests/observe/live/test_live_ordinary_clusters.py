@@ -10,14 +10,14 @@ import json
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.history_files import HistoryError
-from malachi_model.checker.observe.histories.history_judge import judge_history
 from malachi_model.checker.observe.histories.native import parse_events
 from malachi_model.checker.observe.live.connections import SHUT_DOWN
 from malachi_model.checker.observe.live.demo.servers import Demo
 from malachi_model.checker.support.exits import Exit
-from tests.support.live_clusters import SECRET, answering, demo, history_in, live
-from tests.support.simulated_time import simulated_time
+from tests.support.clusters.live_clusters import SECRET, answering, demo, history_in, live
+from tests.support.clusters.simulated_time import simulated_time
 
 GOODBYE = b'{"reason":"server_restart","shutdown":true}\n'
 SHORT = ("--seconds", "1", "--rate", "150", "--patience", "1")

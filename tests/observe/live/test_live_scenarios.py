@@ -19,22 +19,22 @@ from junitparser import JUnitXml
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.observe import live_runner
-from malachi_model.checker.model.findings.bugs import BUGS
-from malachi_model.checker.model.findings.fix_options import recommended_option
-from malachi_model.checker.model.findings.fix_results import recorded
-from malachi_model.checker.model.findings.local_fixes import todays_rules_with
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.fixes.fix_options import recommended_option
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.observe.live import fault_commands
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.demo.servers import Demo
 from malachi_model.checker.observe.live.scenarios import files
 from malachi_model.checker.observe.live.scenarios.steps import describe_step
-from malachi_model.checker.report.hole_overview import planned_repairs
+from malachi_model.checker.report.malachi.bugs.bug_overview import planned_repairs
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.inputs import shipped_toml
 from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
-from tests.support.live_clusters import MARKUP, SECRET, demo, live
-from tests.support.schemas import validator
-from tests.support.simulated_time import simulated_time
+from tests.support.clusters.live_clusters import MARKUP, SECRET, demo, live
+from tests.support.clusters.simulated_time import simulated_time
+from tests.support.outputs.schemas import validator
 
 MANUAL = (ROOT / "docs" / "reference" / "live.md").read_text("utf-8")
 CLOSED_BY = {
@@ -489,7 +489,7 @@ def test_accents_work_under_an_ascii_locale(kind, written, tmp_path):
     (tmp_path / "é.toml").write_text(ACCENTS, "utf-8")
     if kind == "scenario":
         written('quiet = 0.1, only = "trial"').replace(tmp_path / "é.toml")
-        program, given = ["-P", ROOT / "tests/support/simulated_time.py"], ["--demo"]
+        program, given = ["-P", ROOT / "tests/support/clusters/simulated_time.py"], ["--demo"]
     else:  # the broker is a folder, so nothing connects to the address
         client = [sys.executable, "-IS", str(ROOT / "tests/data/live-clients/file_broker.py"), "."]
         program = ["-m", "malachi_model.checker"]

@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.commands.observe.live_runner import server_tls_context
 from malachi_model.checker.observe.live import frames
-from tests.support.live_clusters import SECRET, demo, live
+from tests.support.clusters.live_clusters import SECRET, demo, live
 
 CA = "basicConstraints=critical,CA:TRUE"
 NODE = "subjectAltName=IP:127.0.0.1"

@@ -21,17 +21,17 @@ import pytest
 
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS
-from malachi_model.checker.model.calls.terms import MalformedError
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.observe.logs.lines import LogFile, Numbering
+from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_format import FORMAT, range_id_of
-from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged, numbered, run_of, stored, thinned
 from tests.observe.logs.test_judge_logs import OPENED, SEALED, append
-from tests.support.client_histories import consume, page, produce, rec, whole
+from tests.support.clusters.client_histories import consume, page, produce, rec, whole
 
 
 def text_of(lines):
@@ -517,7 +517,7 @@ def test_a_lost_record_is_traced_to_its_cause(judge, tmp_path, name, event, how)
 
 def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(judge, tmp_path):
     """In this run the reference loses the same record as D34, so D34 is not the cause."""
-    events, clients = stored("D34-beside-a-hole")
+    events, clients = stored("D34-beside-a-known-bug")
     (tmp_path / "clients").write_bytes(text_of(clients))
 
     _, printed = judge(text_of(events), "--history", tmp_path / "clients")

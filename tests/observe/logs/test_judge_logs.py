@@ -12,14 +12,18 @@ from functools import cache
 
 import pytest
 
-from malachi_model.checker.conform.faulty import READS, broker_with_bug, faulty_broker_named
-from malachi_model.checker.model.calls.terms import to_json_line
-from malachi_model.checker.model.calls.unread_fields import UNREAD
-from malachi_model.checker.observe.logs import controlplane, log_judge, segments, stamps, stores
+from malachi_model.checker.conform.frontend.stand_ins.defective import (
+    READS,
+    broker_with_bug,
+    faulty_broker_named,
+)
+from malachi_model.checker.model.common.terms import to_json_line
+from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.observe.logs import controlplane, log_checker, segments, stamps, stores
 from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.lines import events_from_lines
+from malachi_model.checker.observe.logs.log_checker import EventLogJudge
 from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_judge import EventLogJudge
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.run_types import CallRecord
@@ -34,7 +38,7 @@ from testbed.histories.cluster_logs import (
     stored,
     thinned,
 )
-from tests.support.production_broker import careful
+from tests.support.adapters.production_broker import careful
 
 S0, S1 = [["t", 0], 0], [["t", 0], 1]
 """The ids of the first two segments in range 0 of topic t."""
@@ -307,7 +311,7 @@ def test_an_acknowledged_record_above_the_sealed_end_fails_unless_harm_is_allowe
 
 
 def test_tiny_memory_limits_give_an_undecided_verdict_and_no_false_alarm(monkeypatch):
-    windows = {"VERSIONS": controlplane, "WAITING": log_judge, "COPIES": stores}
+    windows = {"VERSIONS": controlplane, "WAITING": log_checker, "COPIES": stores}
     for name, module in (windows | dict.fromkeys(("SEGMENTS", "CLAIMS"), segments)).items():
         monkeypatch.setattr(module, name, 3)
     header, *events = stored("endless")[0]  # the first 900 lines of `endless_log(100)`

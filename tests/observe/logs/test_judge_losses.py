@@ -16,8 +16,8 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.logs.lines import events_from_lines
+from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_judge import EventLogJudge, judge_events
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines, with_hashes
 from malachi_model.checker.support.exits import Exit
@@ -46,7 +46,7 @@ from tests.observe.logs.test_judge_logs import (
     fence,
     log,
 )
-from tests.support.more_brokers import FAULTY_BROKERS
+from tests.support.clusters.more_brokers import FAULTY_BROKERS
 
 WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))
 """The offsets 0 and 1 are stored in segment S0 and acknowledged."""

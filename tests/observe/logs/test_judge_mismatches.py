@@ -2,8 +2,12 @@
 
 import pytest
 
-from malachi_model.checker.conform.ways import Behaviour
-from malachi_model.checker.model.calls.environment import CommandEffect, ReadEffect, RoundTrip
+from malachi_model.checker.conform.frontend.checking.behaviours import Behaviour
+from malachi_model.checker.model.malachi.calls.environment import (
+    CommandEffect,
+    ReadEffect,
+    RoundTrip,
+)
 from malachi_model.checker.observe.logs.logged_calls import (
     LoggedCall,
     effects_mismatch,

@@ -12,10 +12,10 @@ import re
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.observe.logs.log_format import RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import LocalMember
@@ -23,7 +23,7 @@ from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged, thinned
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 ALL = tuple(REPAIRS)
 

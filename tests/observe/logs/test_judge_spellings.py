@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.conform.faulty import faulty_broker_named
-from malachi_model.checker.model.calls.terms import MalformedError
-from malachi_model.checker.observe.logs.json_documents import one_object_per_line
+from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
 from malachi_model.checker.observe.logs.log_format import FORMAT
 from malachi_model.checker.observe.logs.patterns import compile_pattern
 from malachi_model.checker.observe.logs.times import parse_time, to_milliseconds

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.ways import alternative_calls
-from malachi_model.checker.model.calls.operations import OPERATIONS
+from malachi_model.checker.conform.frontend.checking.behaviours import alternative_calls
+from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.observe.logs.continuity import SETS
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines

@@ -20,17 +20,20 @@ import pytest
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.adapters import sample
-from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.faulty import FaultyBroker, faulty_broker_named
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.session import KEY
-from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.conform.ways import remedied_calls
-from malachi_model.checker.model.calls.repairs import REPAIRS
-from malachi_model.checker.model.cluster import consuming, producing
-from malachi_model.checker.model.cluster.cluster import ACTS, TIMEOUT
-from malachi_model.checker.model.invariants.known_findings import Tolerance
+from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
+from malachi_model.checker.conform.frontend.checking.session import KEY
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.stand_ins.defective import (
+    FaultyBroker,
+    faulty_broker_named,
+)
+from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.cluster import consuming, producing
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TIMEOUT
+from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
 from malachi_model.checker.observe.simulation import simulator
 from malachi_model.checker.observe.simulation.campaign import (
     SERVICE,
@@ -63,7 +66,7 @@ from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.vocabulary import RangeId, Segment, State
 from testbed.histories.cluster_logs import judged, run_of
-from tests.support.more_brokers import ONE_TOO_FAR
+from tests.support.clusters.more_brokers import ONE_TOO_FAR
 
 MODEL = (sys.executable, "-m", "malachi_model.checker")
 

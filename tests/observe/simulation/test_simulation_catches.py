@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from malachi_model.checker.observe.simulation.campaign import Campaign
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
-from tests.support import more_brokers, unseen_brokers
+from tests.support.clusters import more_brokers, unseen_brokers
 
 CAUGHT = tomllib.loads((Path(__file__).parents[2] / "data/released/caught.toml").read_text("utf-8"))
 BROKERS = {

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.logs.log_format import RECOMMENDED
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged
-from tests.conform.test_conform_elixir import ADAPTER, BROKER, ELIXIRC, TODAY, compiled
+from tests.conform.adapters.test_conform_elixir import ADAPTER, BROKER, ELIXIRC, TODAY, compiled
 
 pytestmark = [
     pytest.mark.slow,

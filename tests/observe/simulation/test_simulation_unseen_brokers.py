@@ -1,11 +1,11 @@
-"""The mistake of each broker in `tests/support/unseen_brokers.py` occurs in a cluster."""
+"""The mistake of each broker in `tests/support/clusters/unseen_brokers.py` occurs in a cluster."""
 
 import pytest
 
 from malachi_model.checker.observe.simulation.implementations import Crashed, LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
-from tests.support.unseen_brokers import FAULTY_BROKERS
+from tests.support.clusters.unseen_brokers import FAULTY_BROKERS
 
 
 @pytest.mark.slow_except(every=4)

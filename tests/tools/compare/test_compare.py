@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.findings.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
 from malachi_model.checker.tools.compare import comparison
 from malachi_model.checker.tools.compare.changed_code import Sources
 from malachi_model.checker.tools.compare.comparison import target_scopes_for
 from malachi_model.checker.tools.compare.results import Comparison
 from malachi_model.checker.tools.compare.target_edits import is_only_of_the_target
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 ROOT = Path(__file__).resolve().parents[3]
 SMALL = "--scope=roll:batches=1+0,refreshes=0+0,faults=0"
@@ -147,7 +147,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
     edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")
     edit(rolling, "range_awaiting_fence", "assert now < 0")
     edit(rolling, "record_seal", "assert end_offset != 1")
-    edit(copy / "checker/model/mechanisms/rolling.py", "time_out", "return ()")
+    edit(copy / "checker/model/malachi/mechanisms/rolling.py", "time_out", "return ()")
     only = ("--scenario=roll-somebody-elses-seal", "--scenario=roll-a-fence-is-awaited-*")
 
     code, report = compared(ROOT, copy, f"{SMALL[:-1]}1", *only, "--skip=findings", "--out", out)
@@ -175,7 +175,7 @@ def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     edit(copy / "reference/rolling.py", "record_seal", "if end_offset > 99: end_offset = 99")
     edit(copy / "reference/frontend.py", "Frontend", "epoch: int = 0")
     edit(copy / "spec/laws/rolling.py", "a_sealed_length_is_what_closing_answered", "return True")
-    caller = copy / "checker/model/mechanisms/rolling.py"
+    caller = copy / "checker/model/malachi/mechanisms/rolling.py"
     caller.write_text(caller.read_text("utf-8").replace("records that", "notes that"), "utf-8")
     new = f"ROL-{999}"  # written out, it would count as a citation
     with (copy / "spec/rolling.md").open("a") as chapter:
@@ -222,7 +222,7 @@ def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
 @pytest.mark.slow
 def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
     finding = finding_named("F26")
-    with (copy / "checker/model/findings/findings.py").open("a") as file:
+    with (copy / "checker/model/malachi/counterexamples/findings.py").open("a") as file:
         file.write("FINDINGS = ()\n")
     laws = (copy / "spec/laws").glob("*.py")
     (page,) = (each for each in laws if f"def {finding.law}(" in each.read_text("utf-8"))

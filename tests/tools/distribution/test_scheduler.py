@@ -19,7 +19,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND, Checkout
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 pytestmark = pytest.mark.slow
 

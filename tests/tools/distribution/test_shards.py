@@ -6,15 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import check_selection
+from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.commands.core.checking.shared_check import (
+    RecordSearch,
+    ScopeSearch,
+    SharedRun,
+)
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.shared_check import RecordSearch, ScopeSearch, SharedRun
-from malachi_model.checker.model.defects.seeding import model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.observe.simulation.campaign import Campaign, split_seeds
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
-from malachi_model.checker.report.expectations import expected_records
+from malachi_model.checker.report.malachi.bugs.expectations import expected_records
 from malachi_model.checker.search import report as reports
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
@@ -24,7 +28,7 @@ from malachi_model.checker.tools.distribution.search_parts import (
     merge_broken_reports,
     split_search,
 )
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 SMALL = "open-single:acts=2"
 LARGE = "open-single:acts=4,kinds=refresh+expire,faults=0"

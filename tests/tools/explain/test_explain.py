@@ -9,18 +9,26 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools import explain as explain_command
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.defects.seeding import Defect
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import implementers, place_of_invariant
-from malachi_model.checker.report.explanations import replacement_places, searched_invariants
-from malachi_model.checker.report.sequence_diagrams import (
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    replacement_places,
+    searched_invariants,
+)
+from malachi_model.checker.report.malachi.bugs.stories import (
+    DisplayedRun,
+    FieldChange,
+    markdown,
+    plain_lines,
+)
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     diagram_of_trace,
     escape_mermaid,
     sequence_mermaid,
 )
-from malachi_model.checker.report.stories import DisplayedRun, FieldChange, markdown, plain_lines
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import Move, Trace
@@ -30,9 +38,9 @@ from malachi_model.checker.tools.explain.by_name import (
     known_names,
     proved_only_invariants,
 )
-from tests.support.diagram_grammar import faults_of
-from tests.support.schemas import validator
-from tests.support.toy_models import diners
+from tests.support.outputs.diagram_grammar import faults_of
+from tests.support.outputs.schemas import validator
+from tests.support.searches.toy_models import diners
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -65,7 +73,7 @@ def test_the_explanation_of_a_defect_includes_its_rule_and_its_diagram(
         "the rule      ROL-6 ",
         "the property  S9: A frontend's offset counter changes only",
         "record_seal: Seal a segment at its fenced end",
-        "changed code  checker/model/defects/rolling.py:",
+        "changed code  checker/model/malachi/defects/rolling.py:",
         "3. f1's fence closes t/r0/s0 at 0\n     f1 to b3: fence t/r0/s0\n",
         "\n     t/r0/s0 at its primary  nothing  ->  no record from 0",
         "This violates a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
@@ -223,7 +231,7 @@ def test_the_explanation_of_a_progress_goal_has_its_source_location() -> None:
 
     assert explanation is not None
     assert explanation.law_at is not None
-    assert explanation.law_at.file == "checker/model/mechanisms/progress.py"
+    assert explanation.law_at.file == "checker/model/malachi/mechanisms/progress.py"
     line = (ROOT / explanation.law_at.file).read_text("utf-8").splitlines()
     assert "def " in line[explanation.law_at.line - 1]
 

@@ -8,40 +8,40 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools import explain
 from malachi_model.checker.commands.tools.explain import look_up
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS
-from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.scenarios import shipped_names
-from malachi_model.checker.model.calls.calls import PROFILES
-from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.calls.repairs import REPAIRS
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_names
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.defects.harms import HARMS
-from malachi_model.checker.model.findings.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.findings.bugs import BUGS
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.findings.holes import CAUSES
-from malachi_model.checker.model.network.invariants.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.network.invariants.statements import (
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.malachi.guarantees.excuses import EXCUSES
+from malachi_model.checker.model.scopes.defect_harms import HARMS
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.checker.model.target.invariants.statements import (
     INVARIANTS as TARGET_INVARIANTS,
 )
-from malachi_model.checker.model.promises.excuses import EXCUSES
-from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.observe.histories import anomalies
 from malachi_model.checker.observe.live.live_run import Generation
 from malachi_model.checker.observe.logs.log_format import KIND_OF
 from malachi_model.checker.observe.logs.log_report import LAWS
-from malachi_model.checker.prove.durability.proof import PARTS
-from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import spec_invariant_names
-from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.prove.repaired.proof import PARTS
+from malachi_model.checker.report.lookup.citations import spec_invariant_names
+from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explorer.lessons import all_lessons
+from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import CHAPTERS, clauses
 from malachi_model.spec.freedoms import FREEDOMS
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 
 def names(things):

@@ -7,12 +7,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.explain import look_up
-from malachi_model.checker.report.citations import ROOT
-from malachi_model.checker.report.glossary import foreign_terms
-from malachi_model.checker.report.manual_search import search_manual
-from malachi_model.checker.report.spec_queries import answer_query
+from malachi_model.checker.report.lookup.citations import ROOT
+from malachi_model.checker.report.lookup.glossary import foreign_terms
+from malachi_model.checker.report.lookup.manual_search import search_manual
+from malachi_model.checker.report.lookup.spec_queries import answer_query
 from malachi_model.checker.support.exits import Exit
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 
 @pytest.mark.slow_except(every=5)

@@ -23,8 +23,11 @@ from malachi_model.checker.model.cases.case_files import load_case, parse
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explorer.lessons import lessons
-from malachi_model.checker.tools.explorer.links import (
+from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, handle_request
+from malachi_model.checker.tools.explorer.stepping.lessons import lessons
+from malachi_model.checker.tools.explorer.stepping.open_run import Walk, violations_of_run
+from malachi_model.checker.tools.explorer.terminal import box_lines
+from malachi_model.checker.tools.explorer.views.links import (
     MOST_STEPS,
     ExplorerError,
     Link,
@@ -33,10 +36,7 @@ from malachi_model.checker.tools.explorer.links import (
     unpack,
     version,
 )
-from malachi_model.checker.tools.explorer.open_run import Walk, violations_of_run
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, answer, handle_request
-from malachi_model.checker.tools.explorer.snapshots import OTHERS, cluster_of
-from malachi_model.checker.tools.explorer.terminal import box_lines
+from malachi_model.checker.tools.explorer.views.snapshots import OTHERS, cluster_of
 
 DATA = Path(__file__).parents[2] / "data"
 CASES = sorted([*DATA.glob("cases/*/*.toml"), *DATA.glob("incidents/*.toml")])

@@ -6,19 +6,19 @@ from zipfile import ZipFile
 
 import pytest
 
-from malachi_model.checker.conform.channel import InProcess
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.scenarios import shipped_scenarios
-from malachi_model.checker.conform.serving import reference_adapter
-from malachi_model.checker.conform.suite_run import Bench
-from malachi_model.checker.model.calls.operations import OPERATIONS
-from malachi_model.checker.model.findings.bugs import BUGS
-from malachi_model.checker.model.findings.today import status_of
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.today import status_of
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.tools.explorer.bundle import zip_sources
-from malachi_model.checker.tools.explorer.screen_types import ScreenRequest
 from malachi_model.checker.tools.explorer.screens import handle_request
-from malachi_model.checker.tools.explorer.subjects import SCENARIOS, catalog
-from tests.support.production_broker import newest
+from malachi_model.checker.tools.explorer.stepping.screen_types import ScreenRequest
+from malachi_model.checker.tools.explorer.stepping.subjects import SCENARIOS, catalog
+from tests.support.adapters.production_broker import newest
 
 SHOWN = [each for each in BUGS.values() if not each.no_run]
 IN_SCENARIOS = [each for each in BUGS.values() if each.scenarios]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.tools.explorer.lessons import target_lessons
+from malachi_model.checker.tools.explorer.stepping.lessons import target_lessons
 from tests.tools.explorer.test_explorer_page import IS_IN_REACH, tap, text
 
 pytestmark = pytest.mark.slow

@@ -4,19 +4,20 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.defects.defects import DEFECTS
-from malachi_model.checker.model.defects.target.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.network.invariants.statements import ALL_INVARIANTS
-from malachi_model.checker.tools.explorer import harms, target_walk
-from malachi_model.checker.tools.explorer.links import MOST_STEPS, ExplorerError
-from malachi_model.checker.tools.explorer.marks import Mark, as_sentence, loss_sentence
-from malachi_model.checker.tools.explorer.target_headlines import OF_INVARIANTS
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.target.invariants.statements import ALL_INVARIANTS
+from malachi_model.checker.tools.explorer.stepping import harms
+from malachi_model.checker.tools.explorer.target import target_walk
+from malachi_model.checker.tools.explorer.target.target_headlines import OF_INVARIANTS
 from malachi_model.checker.tools.explorer.terminal import box_lines, panel_lines
+from malachi_model.checker.tools.explorer.views.links import MOST_STEPS, ExplorerError
+from malachi_model.checker.tools.explorer.views.marks import Mark, as_sentence, loss_sentence
 from malachi_model.spec import answers
 from malachi_model.spec.premises import laws_read
 from malachi_model.spec.vocabulary import RangeId, Record
-from tests.target.test_target_explorer import ask, choose
+from tests.tools.explorer.test_target_explorer import ask, choose
 
 
 def end_of(name):

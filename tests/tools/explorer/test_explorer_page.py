@@ -11,12 +11,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.commands.tools.explore import link_to
-from malachi_model.checker.model.defects.defects import defect_named
+from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer import bundle
-from malachi_model.checker.tools.explorer.lessons import lessons
 from malachi_model.checker.tools.explorer.screens import answer, link_with_file
+from malachi_model.checker.tools.explorer.stepping.lessons import lessons
 from tests.tools.explorer.test_explorer_logs import night, text_of
 
 INCIDENT = Path(__file__).parents[2] / "data" / "incidents" / "range-starts-again.toml"

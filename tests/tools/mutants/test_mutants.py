@@ -37,7 +37,7 @@ from malachi_model.checker.tools.mutants.mutation_run import (
 )
 from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.reference import rolling
-from tests.support.schemas import validator
+from tests.support.outputs.schemas import validator
 
 REFERENCE = ROOT / "reference"
 

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from malachi_model.checker.commands.tools.mutants import run_to_end
-from malachi_model.checker.model.scopes.scope_levels import Size
+from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import fencecore_scope
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutant_worker import (

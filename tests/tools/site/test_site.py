@@ -19,13 +19,13 @@ import yaml
 from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.commands.main import run as main
-from malachi_model.checker.report.citations import ROOT
-from malachi_model.checker.report.spec_lookup import PAGES
-from malachi_model.checker.report.stories import all_explanations
+from malachi_model.checker.report.lookup.citations import ROOT
+from malachi_model.checker.report.lookup.spec_lookup import PAGES
+from malachi_model.checker.report.malachi.bugs.stories import all_explanations
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.tools import site
 from malachi_model.checker.tools.explorer import bundle
-from malachi_model.checker.tools.explorer.subjects import catalog
+from malachi_model.checker.tools.explorer.stepping.subjects import catalog
 from malachi_model.checker.tools.site import contents, manual
 from malachi_model.checker.tools.site.book import Book, SitePage
 from malachi_model.checker.tools.site.folder import LIST, replace_site
@@ -33,8 +33,8 @@ from malachi_model.checker.tools.site.generator import write_redirects
 from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
 from testbed.releases import DATA
-from tests.support.installs import environment, once, run_there
-from tests.support.sampling import sample_and_sweep
+from tests.support.harness.installs import environment, once, run_there
+from tests.support.harness.sampling import sample_and_sweep
 
 COLOURS = re.compile(r'<span class="[\w -]*">|</span>')
 """The tags that highlight code. They have no anchor or link, and are most of the site's tags."""

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.defects.defects import FAULTS
-from malachi_model.checker.model.findings.findings import FINDINGS
-from malachi_model.checker.model.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.prove.obligations import invariant_names
-from malachi_model.checker.report.citations import spec_invariant_names
-from malachi_model.checker.report.explanations import searched_invariants
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.report.lookup.citations import spec_invariant_names
+from malachi_model.checker.report.malachi.bugs.explanations import searched_invariants
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.necessity import (
     PAGE,

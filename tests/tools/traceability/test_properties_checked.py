@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.report.spec_lookup import properties
+from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.properties import (
     Guarantee,

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.report.citations import (
+from malachi_model.checker.report.lookup.citations import (
     ROOT,
     NoCheckoutError,
     citing_tests_by_clause,
@@ -18,8 +18,8 @@ from malachi_model.checker.report.citations import (
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.mutants.mutants import mutants_of
 from malachi_model.checker.tools.mutants.mutation_run import Pool
-from malachi_model.checker.tools.traceability import clauses as breaking
-from malachi_model.checker.tools.traceability.clauses import (
+from malachi_model.checker.tools.traceability import rule_links as breaking
+from malachi_model.checker.tools.traceability.rule_links import (
     ClauseRow,
     as_html,
     as_json,
@@ -121,7 +121,7 @@ def test_code_is_linked_only_to_the_rules_that_its_docstring_cites(tmp_path: Pat
 def test_invariants_and_defects_do_not_count_as_implementing_a_rule(
     page: str, tmp_path: Path
 ) -> None:
-    world = tmp_path / "checker" / "model" / "mechanisms"
+    world = tmp_path / "checker/model/malachi/mechanisms"
     world.mkdir(parents=True)
     (world / page).parent.mkdir(exist_ok=True)
     (world / page).write_text('def judge():\n    """[ROL-7] Judge."""\n')
@@ -144,7 +144,7 @@ def test_the_list_of_breaking_mutants_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "breaking.toml"
     path.write_text(breaking.format_mutants(breaking.listed_mutants()))
 
-    assert path.read_text() == (ROOT / "checker/tools/traceability/breaking.toml").read_text()
+    assert path.read_text() == (ROOT / "checker/generated/breaking.toml").read_text()
 
 
 def recheck_mutants(chosen):

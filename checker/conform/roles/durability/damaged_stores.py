@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple, TypeVar
 
+from malachi_model.checker.conform.roles.checking.shadows import PROBE
 from malachi_model.checker.conform.roles.durability.histories import History
 from malachi_model.checker.conform.roles.durability.recovery import (
     FRESH_IDS,
@@ -23,11 +24,10 @@ from malachi_model.checker.conform.roles.durability.recovery import (
     segments_in,
 )
 from malachi_model.checker.conform.roles.durability.workloads import NOW, arrival
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs
-from malachi_model.checker.conform.roles.shadows import PROBE
-from malachi_model.checker.model.network.invariants.harms import offsets_text
-from malachi_model.checker.model.network.invariants.truth import segment_name
-from malachi_model.checker.model.network.simulator.nodes import Node, crashed, roles_in
+from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.model.target.invariants.harms import offsets_text
+from malachi_model.checker.model.target.invariants.truth import segment_name
+from malachi_model.checker.model.target.simulator.nodes import Node, crashed, roles_in
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Start
 from malachi_model.reference.target.store import Store

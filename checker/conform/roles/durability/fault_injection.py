@@ -23,8 +23,7 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
-from malachi_model.checker.conform.channel import Line
-from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.roles.checking.monitors import ClauseError
 from malachi_model.checker.conform.roles.durability import power_losses, stories, successors
 from malachi_model.checker.conform.roles.durability.damage import (
     FileDamage,
@@ -46,15 +45,16 @@ from malachi_model.checker.conform.roles.durability.recordings import (
 from malachi_model.checker.conform.roles.durability.recovery import Harm, Recovery, install
 from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
 from malachi_model.checker.conform.roles.durability.workloads import OWN, WORKLOADS, Step, Workload
-from malachi_model.checker.conform.roles.monitors import ClauseError
-from malachi_model.checker.conform.roles.programs import (
+from malachi_model.checker.conform.roles.hosting.programs import (
     Process,
     ProgramError,
     Programs,
     event_text,
 )
 from malachi_model.checker.conform.roles.trials import LINES, for_revision
-from malachi_model.checker.model.network.playing.stage import small_layout
+from malachi_model.checker.conform.transport.channel import Line
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.target.playing.stage import small_layout
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.target.events import Start
 

@@ -19,19 +19,19 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Any
 
-from malachi_model.checker.conform.roles.durability.workloads import Step, Workload
-from malachi_model.checker.conform.roles.monitors import ClauseError, Exchange, ProgramNode
-from malachi_model.checker.conform.roles.programs import Programs, event_text
-from malachi_model.checker.conform.roles.shadows import (
+from malachi_model.checker.conform.roles.checking.monitors import ClauseError, Exchange, ProgramNode
+from malachi_model.checker.conform.roles.checking.shadows import (
     PROBE,
     Shadow,
     StoreShadow,
     cause_of,
     comparison,
 )
-from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
-from malachi_model.checker.model.network.envelopes import Answer, Flush, Input
-from malachi_model.checker.model.network.simulator.nodes import (
+from malachi_model.checker.conform.roles.checking.vnode_shadow import VnodeShadow
+from malachi_model.checker.conform.roles.durability.workloads import Step, Workload
+from malachi_model.checker.conform.roles.hosting.programs import Programs, event_text
+from malachi_model.checker.model.target.formats.envelopes import Answer, Flush, Input
+from malachi_model.checker.model.target.simulator.nodes import (
     Event,
     Layout,
     Node,

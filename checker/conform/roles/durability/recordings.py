@@ -20,8 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.conform.messages import Limits
-from malachi_model.checker.conform.pipes_and_sockets import Program, StartError, start_over_pipes
+from malachi_model.checker.conform.roles.checking.monitors import ClauseError
 from malachi_model.checker.conform.roles.durability.file_system import (
     Change,
     Content,
@@ -45,9 +44,14 @@ from malachi_model.checker.conform.roles.durability.strace_lines import (
 )
 from malachi_model.checker.conform.roles.durability.tracing import traced
 from malachi_model.checker.conform.roles.durability.workloads import Workload
-from malachi_model.checker.conform.roles.monitors import ClauseError
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs
-from malachi_model.checker.model.network.simulator.nodes import Layout
+from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import (
+    Program,
+    StartError,
+    start_over_pipes,
+)
+from malachi_model.checker.model.target.simulator.nodes import Layout
 
 UNSEEN_ANSWERS = "the trace does not show when it writes its answers"
 

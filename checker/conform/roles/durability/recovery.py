@@ -17,14 +17,14 @@ import dataclasses
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from malachi_model.checker.conform.roles.checking.shadows import PROBE, Shadow, cause_of
+from malachi_model.checker.conform.roles.checking.vnode_shadow import VnodeShadow
 from malachi_model.checker.conform.roles.durability import workloads
 from malachi_model.checker.conform.roles.durability.file_system import Image, write_image
 from malachi_model.checker.conform.roles.durability.histories import History, Moment, Turn
 from malachi_model.checker.conform.roles.durability.workloads import Step, arrival
-from malachi_model.checker.conform.roles.programs import ProgramError, Programs, event_text
-from malachi_model.checker.conform.roles.shadows import PROBE, Shadow, cause_of
-from malachi_model.checker.conform.roles.vnode_shadow import VnodeShadow
-from malachi_model.checker.model.network.simulator.nodes import Event, Node, crashed
+from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs, event_text
+from malachi_model.checker.model.target.simulator.nodes import Event, Node, crashed
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.store import Store

@@ -12,7 +12,7 @@ from malachi_model.checker.conform.roles.durability.file_system import Change, L
 from malachi_model.checker.conform.roles.durability.histories import Turn
 from malachi_model.checker.conform.roles.durability.operations import Answer, Operation
 from malachi_model.checker.conform.roles.durability.recordings import Crash, Recording
-from malachi_model.checker.model.network.wording import envelope_text
+from malachi_model.checker.model.target.playing.wording import envelope_text
 from malachi_model.checker.support.wording import counted
 
 SHOWN_OPERATIONS = 10

@@ -47,7 +47,7 @@ from malachi_model.checker.conform.roles.durability.recovery import (
 )
 from malachi_model.checker.conform.roles.durability.sampling import in_turns
 from malachi_model.checker.conform.roles.durability.workloads import is_large
-from malachi_model.checker.model.network.simulator.nodes import crashed, roles_in
+from malachi_model.checker.model.target.simulator.nodes import crashed, roles_in
 from malachi_model.reference.target.events import Start
 
 FIRST_SHARE = 10

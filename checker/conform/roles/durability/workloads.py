@@ -13,15 +13,15 @@ from dataclasses import dataclass
 from itertools import count
 from random import Random
 
-from malachi_model.checker.model.network.playing.stage import ROOT, TOPIC
-from malachi_model.checker.model.network.simulator.nodes import (
+from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC
+from malachi_model.checker.model.target.simulator.nodes import (
     Event,
     Layout,
     Node,
     first_nodes,
     roles_in,
 )
-from malachi_model.checker.model.network.simulator.revisions import has_class
+from malachi_model.checker.model.target.simulator.revisions import has_class
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Damage, Delivery, Start
 from malachi_model.reference.target.values import Address, Disk, RequestId, Seal, Segment, Span

@@ -13,20 +13,20 @@ from itertools import count
 from random import Random
 from typing import Concatenate
 
-from malachi_model.checker.model.calls.rules import Rules
-from malachi_model.checker.model.cluster import (
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster import (
     coordinating,
     producing,
     refreshing,
     retaining,
     rolling,
 )
-from malachi_model.checker.model.cluster.cluster import ARRIVING, Cluster, Given, error_of
-from malachi_model.checker.model.cluster.consuming import read_copy
-from malachi_model.checker.model.cluster.state import Request, Setup, Task
-from malachi_model.checker.model.cluster.stepping import initial_parts
-from malachi_model.checker.model.promises import facts
-from malachi_model.checker.model.promises.facts import Fact
+from malachi_model.checker.model.malachi.cluster.cluster import ARRIVING, Cluster, Given, error_of
+from malachi_model.checker.model.malachi.cluster.consuming import read_copy
+from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
+from malachi_model.checker.model.malachi.cluster.stepping import initial_parts
+from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.live.clock import monotonic
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from junitparser import Skipped
 
-from malachi_model.checker.conform.reports.markdown import escape
-from malachi_model.checker.conform.reports.summary import escape_text
+from malachi_model.checker.conform.frontend.reports.markdown import escape
+from malachi_model.checker.conform.frontend.reports.summary import escape_text
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.scenarios.experiment import Experiment, Played
 from malachi_model.checker.observe.live.scenarios.playing import TakenStep

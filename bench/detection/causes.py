@@ -1,0 +1,34 @@
+"""How well `conform run` explains the defective brokers that ship, and how tight its lists are.
+
+`python -m bench.detection.causes` prints for how many the first cause names the clause of the
+defect. It then writes a list of known failures for each, and counts the brokers with a second
+defect that pass it.
+"""
+
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from testbed.defects.causes import clauses_of, first_clause, passes, results_of
+
+BROKERS = tuple(each for each in FAULTY_BROKERS if not each.hole)
+
+
+def main() -> None:
+    """Print both figures."""
+    results = {each.name: results_of(each) for each in BROKERS}
+    missed = [
+        each.name for each in BROKERS if first_clause(results[each.name]) not in clauses_of(each)
+    ]
+    print(f"the first cause names the clause: {len(BROKERS) - len(missed)} of {len(BROKERS)}")
+    print(f"another clause: {', '.join(missed)}")
+    # Where the first defect does not show, a broker with both behaves as one with the second.
+    pairs = passed = 0
+    for one in results.values():
+        failed = {each.scenario.id for each in one if each.finding}
+        for other in results.values():
+            if further := [e for e in other if e.finding and e.scenario.id not in failed]:
+                pairs += 1
+                passed += passes(one, further)
+    print(f"pairs whose second defect fails a further scenario: {pairs}; passed: {passed}")
+
+
+if __name__ == "__main__":
+    main()

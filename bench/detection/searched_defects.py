@@ -1,0 +1,72 @@
+"""Which seeded defects of the target's safety do its default searches catch, without random runs?
+
+    python -m bench.detection.searched_defects [--scopes PATTERN] [DEFECT ...]
+
+Each scope is searched once with the true roles, and again only with those defects that would have
+taken another step in it. The samples of service are left out.
+"""
+
+import argparse
+import re
+from dataclasses import replace
+
+from bench.detection.target_defects import watching
+from malachi_model.checker.commands.core.checking.check_searches import recorded_states
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.scopes.naming import scope_entries
+from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
+from malachi_model.checker.model.scopes.target_scopes import bounds_of
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
+from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
+from malachi_model.checker.model.target.scope_model import build_model
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.errors import ModelError
+
+MOST_SECONDS = 90
+"""A defect can make a search far larger. After so long, that scope counts as a miss."""
+
+
+def searched(name: str, roles: Roles, max_seconds: float | None = None) -> Report:
+    """Search a listed scope with these roles."""
+    bounds = replace(bounds_of(name, scope_entries()), service_samples=0)
+    model = build_model(name, bounds, roles)
+    return search(model, max_seconds=max_seconds, options=Options(workers=1))
+
+
+def main() -> None:
+    """Print the first scope that catches each defect, and the share that is caught."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="DEFECT")
+    parser.add_argument("--scopes", help="take the scopes whose names match, of any level")
+    asked = parser.parse_args()
+    safety = {each.__name__ for each in SAFETY_INVARIANTS}
+    left = [each for each in TARGET_DEFECTS if each.caught_by in safety]
+    left = [each for each in left if each.name in asked.names or not asked.names]
+    total = len(left)
+    scopes = [each for each in TARGET_SCOPES if each.level is Level.QUICK]
+    if asked.scopes:
+        scopes = [each for each in TARGET_SCOPES if re.search(asked.scopes, each.name)]
+    for scope in sorted(scopes, key=recorded_states):
+        roles, differing = watching(left)
+        assert searched(scope.name, roles).verdict == "holds", scope.command
+        for defect in differing:
+            try:
+                report = searched(scope.name, defect.roles, MOST_SECONDS)
+            except ModelError as error:
+                print(f"  {defect.name} in {scope.name}: {error}", flush=True)
+                continue
+            if report.stopped_by is not None:
+                print(f"  {defect.name} in {scope.name}: {report.stopped_by}", flush=True)
+            if report.trace is not None:
+                left.remove(defect)
+                found = f"{report.trace.law.name}, {len(report.trace.moves)} steps"
+                print(f"{defect.name} {defect.title}: {scope.name}, {found}", flush=True)
+    for defect in left:
+        print(f"{defect.name} {defect.title}: MISSED")
+    print(f"{total - len(left)} of {total} caught")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Programs that write generated data. `checker/generated/README.md` says which writes what."""

@@ -1,0 +1,1 @@
+"""How long do the commands, the searches and a served cluster take?"""

@@ -1,0 +1,184 @@
+"""The random runs of `check`: one campaign for each protocol, and their results so far.
+
+`random_runs` is slow to import, so only a check that has a campaign imports it.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import zip_longest
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, Protocol
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.shards import Shard
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.shared.random_runs import Playing, Sampled, ShrunkRun
+    from malachi_model.checker.model.parallel.campaign import Sample, Tally
+
+
+@dataclass(slots=True)
+class Campaign:
+    """The random runs of one protocol. They end as soon as an invariant is broken."""
+
+    protocol: Protocol
+    seeds: range
+    tallies: "dict[int, Tally]" = field(default_factory=dict)
+    """The results of the samples that have ended, by their indices."""
+    sampled: "Sampled | None" = None
+    """The result of all runs, once it is known."""
+    failed_run: "ShrunkRun | None" = None
+    """The scope that consists of the shrunk failing run, and its report."""
+
+    def samples(self) -> "list[Sample]":
+        """Return the runs in batches."""
+        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+
+        samples = random_runs.make_samples(self.protocol.sampler(), self.seeds)
+        return [replace(sample, has_both_sorts=True) for sample in samples]
+
+    def owns(self, sample: "Sample") -> bool:
+        """Return whether a batch of runs is one of this campaign's protocol."""
+        return sample.sampler == self.protocol.sampler()
+
+    def ended_tallies(self) -> "list[Tally]":
+        """Return the results of the runs so far, even if the report leaves the campaign out."""
+        return [self.sampled.tally] if self.sampled else [*self.tallies.values()]
+
+    def judge(self, tally: "Tally", folder: Path | None, *, shrinks: bool) -> None:
+        """Store the result of all runs. With `shrinks`, shrink any failure and save it."""
+        sampled = self.protocol.sampled(tally, is_complete=tally.runs == len(self.seeds))
+        self.failed_run = sampled.shrink_failure() if shrinks else None
+        if self.failed_run is not None and folder is not None:
+            sampled.save(self.failed_run, folder)
+        self.sampled = sampled
+
+
+@dataclass(slots=True)
+class Campaigns:
+    """All campaigns of one check. Of two that fail, the earlier one's run is shown."""
+
+    campaigns: list[Campaign] = field(default_factory=list)
+    folder: Path | None = None
+    """The folder to which a failing run is written, if any."""
+    first_seed: int = 0
+    near_failure: "ShrunkRun | None" = None
+    """A failing run near an edit, which is none of the fixed runs."""
+
+    @property
+    def failed_run(self) -> "ShrunkRun | None":
+        """The scope that consists of the shrunk failing run, and its report."""
+        failed = (each.failed_run for each in self.campaigns if each.failed_run)
+        return next(failed, self.near_failure)
+
+    @property
+    def results(self) -> "list[Sampled]":
+        """The results of the campaigns that have ended."""
+        return [each.sampled for each in self.campaigns if each.sampled]
+
+    @property
+    def begun_here(self) -> list[Protocol]:
+        """The protocols whose first seed is played here, and not by another shard."""
+        return [each.protocol for each in self.campaigns if self.first_seed in each.seeds]
+
+    @property
+    def has_passed_documented_runs(self) -> bool:
+        """Whether all runs of the documented protocol were played here, and none has failed."""
+        return self.has_passed(DOCUMENTED)
+
+    def has_passed(self, protocol: Protocol) -> bool:
+        """Return whether all runs of a protocol were played here, and none has failed."""
+        return any(
+            each.sampled.is_complete and each.sampled.tally.failing is None
+            for each in self.campaigns
+            if each.protocol == protocol and each.sampled and each.seeds.step == 1
+        )
+
+    def keep_share(self, shard: Shard) -> None:
+        """Drop the seeds that the other shards play."""
+        for each in self.campaigns:
+            each.seeds = each.seeds[shard.number - 1 :: shard.total]
+        self.campaigns = [each for each in self.campaigns if each.seeds]
+
+    def protocol_of(self, sample: "Sample") -> Protocol:
+        """Return the protocol of which a batch has runs."""
+        return next(each.protocol for each in self.campaigns if each.owns(sample))
+
+    def samples(self) -> "list[Sample]":
+        """Return all random runs in batches, those of the protocols in turn."""
+        turns = zip_longest(*(each.samples() for each in self.campaigns))
+        return [sample for turn in turns for sample in turn if sample]
+
+    def note(self, sample: "Sample", tally: "Tally") -> None:
+        """Store the result of a batch of runs; once the first failing run is known, shrink it.
+
+        The caller has applied `Tally.after_experiments`.
+        """
+        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+
+        campaign = next(each for each in self.campaigns if each.owns(sample))
+        index = campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE
+        campaign.tallies[index] = tally
+        if random_runs.is_failure_settled(campaign.tallies):
+            self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
+
+    def finish(self, playing: "Playing | None") -> None:
+        """Judge each campaign that has no result yet. With `playing`, play its runs first."""
+        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+
+        for campaign in self.campaigns:
+            if campaign.sampled is not None:
+                continue
+            if playing is None or REQUEST.is_made or self.failed_run is not None:
+                self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
+            else:
+                self._judge(campaign, random_runs.play_all(campaign.samples(), playing))
+
+    def _judge(self, campaign: Campaign, tally: "Tally") -> None:
+        earlier = self.campaigns[: self.campaigns.index(campaign)]
+        campaign.judge(tally, self.folder, shrinks=not any(each.failed_run for each in earlier))
+
+    def drop_results(self) -> None:
+        """Leave the random runs out of the report, as when a scope has a counterexample."""
+        for each in self.campaigns:
+            each.sampled = None
+
+    def unplayed(self) -> list[str]:
+        """Return a phrase such as `20 seeds` for each campaign that ended early without failing."""
+        return [
+            f"{len(each.seeds) - sampled.tally.runs} seeds{each.protocol.seeds_suffix}"
+            for each in self.campaigns
+            if (sampled := each.sampled)
+            and not sampled.is_complete
+            and sampled.tally.failing is None
+        ]
+
+    def lines(self) -> list[str]:
+        """Return how many runs of each protocol were played, and whether one broke an invariant."""
+        played = (it for it in self.results if it.tally.runs or self.failed_run is None)
+        return [line for each in played for line in each.lines()]
+
+    def race_lines(self) -> Iterator[str]:
+        """Yield the table of the races that the runs reached, where they count them."""
+        for each in self.results:
+            yield from each.race_lines()
+
+    def as_json(self) -> dict[str, object]:
+        """Return the JSON field of each campaign that has a result."""
+        return {
+            each.protocol.json_field: each.sampled.as_json()
+            for each in self.campaigns
+            if each.sampled
+        }
+
+
+def campaigns_for(
+    level: Level, protocols: Sequence[Protocol], folder: Path | None, first_seed: int = 0
+) -> Campaigns:
+    """Return the campaigns of a check of these protocols."""
+    campaigns = [
+        Campaign(each, range(first_seed, first_seed + len(each.seeds(level)))) for each in protocols
+    ]
+    return Campaigns([each for each in campaigns if each.seeds], folder, first_seed)

@@ -1,0 +1,144 @@
+"""The last part of the check of a refactoring: it compares the edited functions one by one.
+
+`versions/function_comparison.py` has the method. Here some edit-guided runs are played again, to
+supply real arguments, and the result is put into words.
+
+The work is done by a new process with a fixed hash seed. On a made-up input, such as a topic with
+overlapping ranges, even a correct rule may depend on the order in which it walks a map.
+"""
+
+import os
+import pickle
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import redirect_stdout, suppress
+from tempfile import TemporaryFile
+from typing import NamedTuple
+
+from malachi_model.checker.commands.core.shared.protocols import Protocol
+from malachi_model.checker.model.edits.cluster_watcher import NAMES
+from malachi_model.checker.model.edits.near_edit import Trial
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.errors import InternalError
+from malachi_model.checker.support.processes import BREATH, REQUEST
+from malachi_model.checker.support.wording import counted, cut_middle, listed, printable
+from malachi_model.checker.versions.function_comparison import (
+    Compared,
+    Comparison,
+    compare_functions,
+)
+from malachi_model.checker.versions.real_calls import RealCalls
+from malachi_model.checker.versions.rule_edits import RuleEdit
+
+WORK_PER_RUN = 12_000
+"""The comparison's budget for each edit-guided run of a protocol, so that `--deep` gets more."""
+REPLAYED_RUNS = 30
+"""How many edit-guided runs supply the real arguments, in all protocols together."""
+LONGEST_LINE = 1_200
+
+
+class Task(NamedTuple):
+    """All that the comparing process needs to know."""
+
+    sources: tuple[Mapping[str, bytes], Mapping[str, bytes]]
+    """The recorded and the edited rules."""
+    trials: Mapping[Protocol, Sequence[Trial]]
+    """The runs in which edited code ran."""
+    work: int
+    seed: int
+
+    def compare(self) -> Comparison:
+        """Do the comparison in this process."""
+        with collector_paused():
+            calls = RealCalls(RuleEdit(*self.sources))
+            for protocol, trials in self.trials.items():
+                watcher = protocol.watcher(calls.edit)
+                for trial in trials:
+                    watcher.repeat(trial)
+            return compare_functions(calls, self.work, self.seed, NAMES)
+
+    def compare_in_new_process(self) -> Comparison | None:
+        """Do the comparison, or return None after an interrupt. Raises InternalError."""
+        variables = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
+        with TemporaryFile() as request:
+            pickle.dump(self, request)
+            request.seek(0)
+            process = subprocess.Popen(  # noqa: S603 - this module
+                [sys.executable, "-P", "-c", f"from {__name__} import serve; serve()"],
+                stdin=request,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                env=os.environ | variables,
+            )
+        answer = errors = b""
+        with process:
+            try:
+                while process.returncode is None and not REQUEST.is_made:
+                    with suppress(subprocess.TimeoutExpired):
+                        answer, errors = process.communicate(timeout=BREATH)
+            finally:
+                process.kill()
+        if REQUEST.is_made:
+            return None
+        if process.returncode:
+            last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
+            raise InternalError(last_line or f"its process ended with {process.returncode}")
+        # An edited module may print while it is imported, which is before `serve` can prevent it.
+        comparison: Comparison = pickle.loads(bytes.fromhex(answer.split()[-1].decode()))  # noqa: S301 - from `serve`
+        return comparison
+
+
+def serve() -> None:
+    """Read a task from standard input, and write its result as the last line of the output."""
+    task: Task = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the parent process
+    with redirect_stdout(None):
+        comparison = task.compare()
+    sys.stdout.write(f"\n{pickle.dumps(comparison).hex()}\n")
+
+
+def comparison_lines(comparison: Comparison) -> Iterator[str]:
+    """Yield what was compared and what was not, and each input that tells the versions apart."""
+    if equal := [result for result in comparison.compared if result.difference is None]:
+        counts = [f"{it.function.name} ({counted(it.inputs, 'input')})" for it in equal]
+        yield f"No difference on real and mutated arguments: {listed(counts)}."
+    for heading, functions in (
+        ("Compared only through callers", comparison.through_callers),
+        ("Not compared on mutated arguments", comparison.untested),
+    ):
+        if functions:
+            yield f"{heading}: {listed([function.name for function in functions])}."
+    for result in comparison.compared:
+        yield from difference_lines(result)
+
+
+def difference_lines(result: Compared) -> list[str]:
+    """Return the input on which a function differs, with both outcomes; nothing if it has none."""
+    function, found = result.function, result.difference
+    if found is None:
+        return []
+    origin = f"with changes in {listed(found.mutated)}" if found.mutated else "unchanged"
+    lines = [
+        f"{function.name} ({function.path}:{function.line}) differs on this input:",
+        *(f"  {name} = {value}" for name, value in found.arguments.items()),
+        *(f"    before: {line}" for line in found.before),
+        *(f"    after:  {line}" for line in found.after),
+        f"  It is shrunk from a real call, {origin}.",
+    ]
+    return [cut_middle(printable(line), LONGEST_LINE) for line in lines]
+
+
+def comparison_json(comparison: Comparison) -> dict[str, object]:
+    """Return the value of the field `edit.functions` in a JSON report."""
+    return {
+        "compared": [
+            {
+                "function": result.function.as_json(),
+                "inputs": result.inputs,
+                "difference": result.difference and result.difference._asdict(),
+            }
+            for result in comparison.compared
+        ],
+        "through_callers": [function.as_json() for function in comparison.through_callers],
+        "untested": [function.as_json() for function in comparison.untested],
+    }

@@ -1,0 +1,152 @@
+"""The checklist of `check`: what became of each scope, random run, self-test and edit.
+
+The items follow from what the check was asked for, and not from what it got round to. So work that
+an interrupt or a lost worker has prevented is untested, wherever the check stopped.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from malachi_model.checker.commands.core.checking.check_state import CheckState
+from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared.protocols import protocol_of
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
+from malachi_model.checker.support.wording import counted
+
+STOPS = {
+    "max_states": "it reached its limit of states",
+    "max_seconds": "--max-seconds ran out",
+    "memory": "the memory ran out",
+    "disk": "the disk is full",
+    "interrupt": "it was interrupted",
+}
+"""The usual values of `Report.stopped_by`, in words."""
+SELF_TEST = "the self-test"
+"""The searches and runs that have to find each seeded defect and each known bug again."""
+
+
+def items_of(run: CheckState) -> Iterator[Item]:
+    """Yield the items of a check. Among those with one exit code, the most telling comes first."""
+    if run.error is not None:
+        yield Untested("the check", run.error.line, run.error.code, "unfinished")
+    for problem in run.unwritten.values():
+        yield Untested("the reports", problem, Exit.USAGE)
+    if not (run.scopes or run.reports or (run.shard and run.records())):
+        yield Untested("the selection", "it has no scope", Exit.NOTHING, "undetermined")
+        if not run.records():
+            return
+    yield from _violations(run)
+    yield from run.unrecorded
+    if run.edit_check is not None:
+        yield from run.edit_check.items()
+    yield from _scope_items(run)
+    yield from _random_run_items(run)
+    yield from _self_test_items(run)
+    yield from run.untested
+    yield from _left_out_items(run)
+
+
+def unfinished(name: str, reason: str) -> Untested:
+    """Return the item for work that a limit, an interrupt or an earlier failure has cut short."""
+    return Untested(name, reason, Exit.UNFINISHED, "unfinished")
+
+
+def short_name(scope_name: str) -> str:
+    """Return what the verdict calls a scope. The name of a single run lists all of its steps."""
+    return "the script" if parse_name(scope_name).world == RUN else scope_name
+
+
+def _violations(run: CheckState) -> Iterator[Failed]:
+    failed_run = run.campaigns.failed_run
+    for broken in check_report.broken_invariants(run.reports):
+        for name in dict.fromkeys([broken.scope.name, *broken.scopes]):
+            is_random = failed_run is not None and name == failed_run.scope.name
+            subject = "the random runs" if is_random else short_name(name)
+            yield Failed(subject, f"a run violates {broken.law.name}", "broken")
+    for name, analyses in run.seen.items():
+        if analyses.complaints:
+            reason = "the rules or the invariants are not deterministic"
+            yield Failed(short_name(name), reason, "broken")
+
+
+def _scope_items(run: CheckState) -> Iterator[Item]:
+    """Yield an item for each scope that `_violations` does not have."""
+    for scope, report in run.reports:
+        analyses = run.seen.get(scope.name)
+        if report.trace is None and not (analyses and analyses.complaints):
+            yield _search_item(run, scope, report)
+    for scope in run.skipped:
+        yield unfinished(short_name(scope.name), _why_left(run))
+
+
+def _search_item(run: CheckState, scope: Scope, report: Report) -> Item:
+    name = short_name(scope.name)
+    if report.verdict == "broken" or run.differs_from_record(scope, report):
+        reason = "no new violation was found, but its results differ from the recorded ones"
+        return Failed(name, reason, "changed")
+    if report.verdict == "unfinished":
+        cause = STOPS.get(report.stopped_by or "", f"it was stopped by {report.stopped_by}")
+        return unfinished(name, f"the search is incomplete, because {cause}")
+    if (doubt := check_report.why_undetermined(report)) is not None:
+        return Untested(name, doubt, kind="undetermined")
+    if run.is_named:
+        return Passed(name, report.states, run.state_unit)
+    return Passed(name, 1, "scope")
+
+
+def _why_left(run: CheckState) -> str:
+    if run.is_broken:
+        return "the check stopped at a violation"
+    return "the check ended before there was a result"
+
+
+def _random_run_items(run: CheckState) -> Iterator[Item]:
+    for campaign in run.campaigns.campaigns:
+        tallies = campaign.ended_tallies()
+        name = f"the {campaign.protocol.adjective} protocol's random runs"
+        played = sum(tally.runs for tally in tallies)
+        seeds = [tally.failing for tally in tallies if tally.failing is not None]
+        if seeds:
+            if campaign.failed_run not in run.reports:
+                reason = f"the run with seed {min(seeds)} violates an invariant"
+                yield Failed(name, reason, "broken")
+        elif played < len(campaign.seeds):
+            yield unfinished(name, _why_left(run))
+        else:
+            yield Passed(name, played, "random run")
+
+
+def _self_test_items(run: CheckState) -> Iterator[Item]:
+    searched = [*run.expected.defects.caught, *run.expected.findings.caught] if run.expected else []
+    problems = [result.problem for result in searched]
+    problems += [result.problem for result in run.target_defects]
+    yield from (Failed(SELF_TEST, problem, "changed") for problem in problems if problem)
+    if len(searched) < len(run.records()) or run.are_defects_left:
+        yield unfinished(SELF_TEST, _why_left(run))
+    elif problems and not any(problems):
+        yield Passed(SELF_TEST, len(problems), "self-test")
+
+
+def _left_out_items(run: CheckState) -> Iterator[Untested]:
+    """Yield the invariants that the user has left out, and the repairs that a scope cannot take."""
+    for invariant in dict.fromkeys(name for scope in run.scopes for name in scope.without):
+        yield Untested(invariant, "left out by --without", is_optional=True)
+    if len(run.protocols) == 1:
+        yield from refused_repairs(run.protocols[0].repairs, run.scopes)
+
+
+def refused_repairs(repairs: Sequence[str], scopes: Sequence[Scope]) -> Iterator[Untested]:
+    """Yield an item for each of the requested repairs that some of these scopes run without.
+
+    A repair that the user has named must be tried in at least one scope. `--repaired` names none.
+    """
+    are_named = len(repairs) < len(REPAIRS)
+    for repair in repairs:
+        if lacking := sum(repair not in protocol_of(scope).repairs for scope in scopes):
+            name = f"the repair {repair} in {counted(lacking, 'scope')}"
+            reason = "the script asks for what the repair refuses"
+            yield Untested(name, reason, is_optional=lacking < len(scopes) or not are_named)

@@ -1,0 +1,161 @@
+"""What `check` says while it runs: its plan, how far it is, and each protocol's result."""
+
+from collections import Counter
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.commands.core.checking import check_table
+from malachi_model.checker.commands.core.checking.check_state import CheckState
+from malachi_model.checker.commands.core.shared.protocols import (
+    DOCUMENTED,
+    REPAIRED,
+    TARGET,
+    TODAY,
+    Protocol,
+)
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support import output
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.wording import counted
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.parallel.campaign import Sample, Tally
+    from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
+
+# Typical CPU seconds. They only weigh the tasks against each other, so they may be rough.
+RUN_SECONDS = {DOCUMENTED.name: 0.03, TODAY.name: 0.07, REPAIRED.name: 0.045, TARGET.name: 0.1}
+RECORD_SECONDS = 0.15
+GENERATED_SCOPE_SECONDS = 0.7
+UNSIZED_SCOPE_SECONDS = 15
+
+
+def scope_seconds(scope: Scope) -> float:
+    """Return the CPU seconds that the search of a scope is expected to take."""
+    if scope.size is None:
+        return GENERATED_SCOPE_SECONDS if scope.is_generated else UNSIZED_SCOPE_SECONDS
+    return 0.1 + scope.size.transitions / (8_000 if scope.script else 300_000)
+
+
+def plan_line(protocols: Sequence[Protocol], scopes: int, runs: int) -> str:
+    """Return the first line of a check, which says what it is going to do."""
+    which = f"{len(protocols)} protocols"
+    if len(protocols) == 1:
+        which = f"the {protocols[0].adjective} protocol"
+    line = f"Checking {which}: every state of {counted(scopes, 'scope')} (small clusters)"
+    return f"{line}, and {counted(runs, 'random run')}." if runs else f"{line}."
+
+
+@dataclass(slots=True)
+class Part:
+    """The searches and random runs of one protocol."""
+
+    waiting: set[Hashable] = field(default_factory=set)
+    """The names of the scopes, and the batches of random runs, that have no result yet."""
+    searched: list[tuple[Scope, Report]] = field(default_factory=list)
+    is_whole: bool = True
+    """Whether every random run so far has ended, and without a violation."""
+    has_known_bugs: bool = False
+
+
+class CheckProgress:
+    """Follows the results of one check as they arrive."""
+
+    def __init__(self) -> None:
+        self._parts: dict[Protocol, Part] = {}
+        self._totals: Counter[str] = Counter()
+        self._done: Counter[str] = Counter()
+
+    def announce(self, run: CheckState, scopes: Sequence[Scope]) -> None:
+        """Say what the check is going to do. This must not wait for a slow import."""
+        runs = sum(len(each.seeds) for each in run.campaigns.campaigns)
+        self._totals = +Counter({"scope": len(scopes), "random run": runs})
+        if not run.is_named:
+            protocols = {check_table.row_protocol(scope, run.protocols) for scope in scopes}
+            protocols |= {each.protocol for each in run.campaigns.campaigns}
+            _tell(run, plan_line([*protocols] or run.protocols, len(scopes), runs))
+        elif not all(scope.is_small or scope.is_one_run for scope in scopes):
+            which = scopes[0].name if len(scopes) == 1 else counted(len(scopes), "scope")
+            METER.announce(f"searching every state of {which}")
+
+    def expect(
+        self,
+        run: CheckState,
+        scopes: Sequence[Scope],
+        records: "Sequence[ExpectedSearch]",
+    ) -> None:
+        """Give the meter all the work of the check, with its expected times."""
+        costs: dict[Hashable, float] = {}
+        for scope in scopes:
+            costs[scope.name] = scope_seconds(scope)
+            self._part(check_table.row_protocol(scope, run.protocols)).waiting.add(scope.name)
+        for campaign in run.campaigns.campaigns:
+            for sample in campaign.samples():
+                costs[sample] = len(sample.seeds) * RUN_SECONDS[campaign.protocol.name]
+                self._part(campaign.protocol).waiting.add(sample)
+        costs |= {(record.kind, record.name): RECORD_SECONDS for record in records}
+        if run.edit_check is not None and run.edit_check.runs:
+            guided = run.edit_check.runs
+            costs[run.edit_check] = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in guided)
+        METER.expect(costs)
+        self._show_counts()
+
+    def note_scope(self, run: CheckState, scope: Scope, report: Report) -> None:
+        """Count a search that has ended, unless it is counted already."""
+        protocol = check_table.row_protocol(scope, run.protocols)
+        part = self._part(protocol)
+        if scope.name in part.waiting:
+            part.searched.append((scope, report))
+            self._done["scope"] += 1
+            self._note(run, protocol, scope.name, is_cached=report.is_cached)
+
+    def note_sample(self, run: CheckState, sample: "Sample", tally: "Tally") -> None:
+        """Count a batch of random runs that has ended."""
+        protocol = run.campaigns.protocol_of(sample)
+        part = self._part(protocol)
+        part.is_whole &= tally.failing is None and tally.runs == len(sample.seeds)
+        part.has_known_bugs |= bool(tally.holes)
+        self._done["random run"] += tally.runs
+        self._note(run, protocol, sample, is_cached=sample in run.searches.cached_samples)
+
+    def note_record(self, record: "ExpectedSearch", report: Report, done: int, total: int) -> None:
+        """Count a search for the counterexample of a seeded defect or of a known bug."""
+        (METER.skip if report.is_cached else METER.advance)((record.kind, record.name))
+        METER.show(f"{done} of {total} seeded defects and known bugs found again")
+
+    def _part(self, protocol: Protocol) -> Part:
+        return self._parts.setdefault(protocol, Part())
+
+    def _note(
+        self, run: CheckState, protocol: Protocol, task: Hashable, *, is_cached: bool
+    ) -> None:
+        (METER.skip if is_cached else METER.advance)(task)
+        self._show_counts()
+        part = self._parts[protocol]
+        part.waiting.discard(task)
+        # With one protocol, or after a violation, the next thing to read is the final report.
+        if part.waiting or len(self._parts) == 1 or run.is_named or run.is_broken:
+            return
+        result = check_table.result_of(
+            part.searched, are_runs_whole=part.is_whole, has_known_bugs=part.has_known_bugs
+        )
+        later = ", before the edit-guided runs" if _is_edit_tried(run, protocol) else ""
+        _tell(run, f"Checked the {protocol.adjective} protocol{later}: {result}.")
+
+    def _show_counts(self) -> None:
+        counts = (f"{self._done[it]:,} of {counted(n, it)}" for it, n in self._totals.items())
+        METER.show(", ".join(counts))
+
+
+def _is_edit_tried(run: CheckState, protocol: Protocol) -> bool:
+    return run.edit_check is not None and any(it.protocol == protocol for it in run.edit_check.runs)
+
+
+def _tell(run: CheckState, line: str) -> None:
+    """Print a line at once: as part of a text report, or else beside the JSON."""
+    if run.form == "text":
+        output.say(line)
+        output.flush_stdout()
+    else:
+        METER.announce(line)

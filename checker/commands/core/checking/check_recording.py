@@ -1,0 +1,91 @@
+"""`check --record`: when the results and the rules may become the new baseline."""
+
+from malachi_model.checker.commands.core.checking import check_summary
+from malachi_model.checker.commands.core.checking.check_items import short_name
+from malachi_model.checker.commands.core.checking.check_state import CheckState
+from malachi_model.checker.commands.core.shared.protocols import (
+    PROTOCOLS,
+)
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.checkouts import CHECKED
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.versions.recorded_rules import (
+    are_rules_edited,
+    current_sources,
+    record_rules,
+)
+from malachi_model.checker.versions.snapshots import Snapshot
+
+AGAIN = "Run the command again."
+NO_RULES = "the rules are not recorded, because"
+
+
+def prepare_records(run: CheckState) -> None:
+    """Take the snapshot for `--record`, and do what `--record-rules` asks for."""
+    if run.is_recording:
+        run.snapshot = Snapshot([f"{folder}/**/*.py" for folder in CHECKED])
+    if run.records_rules:
+        record_rules(current_sources())
+
+
+def refuses_to_record(run: CheckState) -> bool:
+    """Return whether the results must not be recorded, and if so note why for the verdict."""
+    has_complaints = any(analyses.complaints for analyses in run.seen.values())
+    if run.is_broken or run.error is not None or has_complaints:
+        _refuse(run, "nothing is recorded, because the check has failed")
+    elif REQUEST.is_made and (are_rules_edited() or run.edit_check):
+        _refuse(run, "nothing is recorded, because the check was interrupted", advice=AGAIN)
+    elif saved := run.snapshot and run.snapshot.changed_file():
+        _refuse(run, f"nothing is recorded, because {saved} changed during the check", advice=AGAIN)
+    elif warning := [*check_summary.added_harm_lines(run.reports, is_whole=True)]:
+        complain(warning[0], warning[1:])
+    return bool(run.unrecorded)
+
+
+def accept_rules(run: CheckState) -> None:
+    """Record the rules, if every protocol that their edit concerns has tried it."""
+    assert run.snapshot is not None, "the check is recording"
+    passed = [each for each in PROTOCOLS if run.campaigns.has_passed(each)]
+    untried = [
+        protocol.adjective
+        for protocol in PROTOCOLS
+        if run.edit and protocol.is_concerned(run.edit) and protocol not in passed
+    ]
+    whole_check = "To try all of the edit and accept it: malachi-model check --record"
+    if run.edit_outcome in {"not exercised", "unfinished"}:
+        _refuse(run, f"{NO_RULES} part of the edit was not tried")
+    elif run.shard and run.shard.total > 1 and run.edit:
+        reason = f"{NO_RULES} a shard does only a part of the check"
+        _refuse(run, reason, Exit.UNDETERMINED, whole_check)
+    elif untried:
+        reason = f"{NO_RULES} the {' and the '.join(untried)} protocol did not try the edit"
+        _refuse(run, reason, Exit.UNDETERMINED, whole_check)
+    elif run.edit_check and (run.skipped or any(report.stopped_by for _, report in run.reports)):
+        advice = "To accept the edit anyway: malachi-model check --record-rules"
+        _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
+    elif passed:
+        record_rules(run.snapshot.rules)
+        if run.edit_check is not None:
+            run.edit_check.is_recorded = True
+
+
+def note_unrecorded_numbers(run: CheckState, scope: Scope, report: Report) -> None:
+    """Note for the verdict why a scope's numbers were not written, if the user expects them."""
+    numbers = f"the numbers of {short_name(scope.name)} are not recorded, because"
+    if scope.is_uncut and not run.is_named:  # such a scope never has recorded numbers
+        return
+    if report.stopped_by is not None:
+        _refuse(run, f"{numbers} its search did not end")
+    elif report.is_reduced:
+        _refuse(run, f"{numbers} its search merges states", Exit.UNDETERMINED)
+    elif run.is_named:
+        _refuse(run, f"{numbers} scopes.toml keeps none for it", Exit.UNDETERMINED)
+
+
+def _refuse(run: CheckState, reason: str, code: Exit = Exit.UNFINISHED, advice: str = "") -> None:
+    run.unrecorded.append(Untested("--record", reason, code, "not recorded"))
+    run.recording_advice = run.recording_advice or advice

@@ -1,0 +1,110 @@
+"""Which scopes a command searches, given the names and options on its command line."""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from functools import partial
+
+from malachi_model.checker.commands.core.shared.protocols import chosen_protocol
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.scopes import naming
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import (
+    ALL_SCOPES,
+    IN_FILE,
+    no_such_scope,
+    repaired_scope,
+    scope_named,
+)
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.checker.support.output import complain
+
+SCOPES = ALL_SCOPES
+"""The scopes from which a check takes those of its level."""
+
+
+def scopes_named(
+    names: Sequence[str], level: Level = Level.QUICK, *, reads_files: bool = False
+) -> tuple[Scope, ...]:
+    """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
+    if not names:
+        return tuple(with_default_limit(each) for each in SCOPES if each.is_searched_at(level))
+    chosen: dict[str, Scope] = {}
+    for name in names:
+        for scope in _scopes_meant_by(name, reads_files=reads_files):
+            if (earlier := chosen.setdefault(scope.name, scope)).file != scope.file:
+                both = f"{earlier.file} and {scope.file}"
+                raise CommandError(f"{both} both have a scope {scope.name}: rename one")
+    return tuple(chosen.values())
+
+
+def refuse_protocol_names(names: Sequence[str], command: str) -> None:
+    """Raise CommandError if the user has given a protocol where a command takes a scope."""
+    for name in names:
+        if protocol := chosen_protocol(name.lower()):
+            raise CommandError(
+                f"{name} is a protocol, not a scope:"
+                f" run `malachi-model {command} --protocol {protocol.name}`"
+            )
+
+
+def with_default_limit(scope: Scope) -> Scope:
+    """Return a scope as a check searches it if the user has named none."""
+    if scope.default_limit is None:
+        return scope
+    return replace(scope, build=partial(_build_limited, scope.build, scope.default_limit))
+
+
+def _build_limited(build: Callable[[], Model], most_states: int) -> Model:
+    return replace(build(), most_states=most_states)
+
+
+def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
+    if reads_files and (in_file := IN_FILE.fullmatch(name)):
+        from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
+
+        return [each.scope for each in definitions_in(*in_file.groups())]
+    scope = scope_named(name)
+    if scope is None:
+        raise CommandError(no_such_scope(name))
+    return [scope]
+
+
+def with_repairs(
+    repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
+) -> tuple[Scope, ...]:
+    """Return the scopes with the given repairs, and warn where a repair must be left out.
+
+    If the user named no scopes, keep only the scopes that run a script of acts.
+    """
+    names = []
+    for scope in scopes:
+        if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
+            name, refusing = repaired_scope(scope, repairs)
+            names.append(scope.argument_for(name))
+            if refusing:
+                complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
+    return scopes_named(names, reads_files=True)
+
+
+def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
+    """Return whether all repairs that a scope already has are among the requested repairs."""
+    return naming.parse_name(scope.name).repairs <= {*repairs}
+
+
+def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    """Return the scopes without the named invariants. Raises an error for an unknown name."""
+    from malachi_model.checker.model.malachi.defects.seeding import build_skipping, law_names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
+
+    known = set(all_invariants())
+    if not known.issuperset(laws):
+        known.update(*(law_names_of(scope.build()) for scope in scopes))
+    for law in laws:
+        if law not in known:
+            raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
+    return tuple(
+        replace(scope, build=partial(build_skipping, scope.build, laws), without=laws)
+        for scope in scopes
+    )

@@ -1,0 +1,202 @@
+"""What a run of `check` was asked for, and what it has found so far."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from malachi_model.checker.commands.core.checking.check_campaigns import (
+    Campaigns,
+)
+from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared.protocols import PROTOCOLS, Protocol
+from malachi_model.checker.commands.error_reports import ErrorReport, error_report
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.parallel.parallel_searches import Searches
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.verdicts import Conclusion, Untested
+from malachi_model.checker.versions.edits import Edit
+from malachi_model.checker.versions.probes import Probe
+from malachi_model.checker.versions.snapshots import Snapshot
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.checking.check_edit import EditCheck
+    from malachi_model.checker.model.target.role_coverage import RoleCoverage
+    from malachi_model.checker.report.malachi.bugs.expectations import (
+        DefectsAndFindings,
+        ExpectedSearch,
+    )
+    from malachi_model.checker.report.target.target_defects import TargetResult
+    from malachi_model.checker.versions.rule_edits import RuleEdit
+
+
+@dataclass(slots=True)
+class CheckState:
+    """The settings of one run of `check`, and its results so far."""
+
+    state_unit: ClassVar[str] = "state"
+    """What the verdict calls the states that its searches count."""
+
+    form: Format
+    given: dict[str, Any]
+    """The search options from the command line."""
+    max_states: int | None
+    max_seconds: float | None
+    folder: Path | None = None
+    """The folder to which counterexamples are written, if any."""
+    protocols: Sequence[Protocol] = PROTOCOLS
+    """The protocols that are checked."""
+    scopes: Sequence[Scope] = ()
+    """The scopes that it has to search."""
+    shard: Shard | None = None
+    is_audited: bool = False
+    most_traces: int = 1
+    """The maximum number of shortest counterexamples to show."""
+    is_verbose: bool = False
+    """Whether to print a row for each scope.
+
+    For a scope that the user named, each invariant, goal and bound is printed too.
+    """
+    is_recording: bool = False
+    records_rules: bool = False
+    """Whether the current rules become the recorded ones before the check."""
+    snapshot: Snapshot | None = None
+    """With `--record`, the sources as they were when the check began."""
+    edit: "RuleEdit | None" = None
+    """The edit of the rules, if there is one, even if it concerns none of `protocols`."""
+    are_rules_edited: bool = False
+    skips_proof: bool = False
+    """Whether the proof is left out after an edit."""
+    is_cached: bool = True
+    has_records: bool = False
+    """Whether defects and findings are searched too."""
+    is_brief: bool = False
+    """Whether to skip the searches of defects and findings once an invariant is broken."""
+    is_fail_fast: bool = False
+    """Whether to stop at the first broken invariant."""
+    campaigns: Campaigns = field(default_factory=Campaigns)
+    """The random runs, and their results."""
+    options: str = ""
+    """The options of the command that choose its random runs, each after a space."""
+    edit_check: "EditCheck | None" = None
+    """The check of the edit, if the rules differ from the recorded ones."""
+    untaken: list[Probe] | None = None
+    """The branches of the reference that no scope or random run has taken, if that is measured."""
+    role_coverage: "RoleCoverage | None" = None
+    """How much of the target's roles the scopes have reached, if that is measured."""
+    is_violation_shown: bool = False
+    searches: Searches = field(default_factory=Searches)
+    is_named: bool = False
+    """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
+    seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
+    expected: "DefectsAndFindings | None" = None
+    target_defects: "Sequence[TargetResult]" = ()
+    ahead: dict[str, Report] = field(default_factory=dict)
+    """The reports of the scopes that were already searched in parallel, by scope name."""
+    overgrown: set[str] = field(default_factory=set)
+    """The scopes whose search was put off, because they grew far past their recorded sizes."""
+    reports: list[tuple[Scope, Report]] = field(default_factory=list)
+    are_defects_left: bool = False
+    """Whether the check ended before it had played the target's seeded defects."""
+    untested: list[Untested] = field(default_factory=list)
+    """What was left out for a reason that the results above do not show."""
+    unrecorded: list[Untested] = field(default_factory=list)
+    """What `--record` did not record."""
+    recording_advice: str = ""
+    """What the user can do about `unrecorded`."""
+    unwritten: dict[Path, str] = field(default_factory=dict)
+    """The error message for each report file that could not be written."""
+    error: ErrorReport | None = None
+    """The error that ended the check, if any."""
+    edited: list[Edit] | None = None
+    """The result of `suspected_edits`, once it is known."""
+    failure: list[str] | None = None
+    """The result of `failure_lines`, once it is known."""
+
+    @property
+    def skipped(self) -> list[Scope]:
+        """The scopes that have no result."""
+        done = {scope.name for scope, _ in self.reports}
+        return [scope for scope in self.scopes if scope.name not in done]
+
+    @property
+    def may_hide_known_bugs(self) -> bool:
+        """Whether a search lets known bugs pass without reporting which of them occurred."""
+        return False
+
+    @property
+    def invariants(self) -> int:
+        """The number of invariants, without those that are known to have applied in no scope."""
+        return len(
+            {name for _, report in self.reports for name in check_report.applied_invariants(report)}
+        )
+
+    @property
+    def edit_outcome(self) -> str | None:
+        """The outcome of the edit, if one is checked."""
+        return None if self.edit_check is None else self.edit_check.outcome
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether a search or a random run has broken an invariant so far."""
+        reports = (*self.ahead.values(), *(report for _, report in self.reports))
+        return self.campaigns.failed_run is not None or any(each.trace for each in reports)
+
+    @property
+    def lists_branches(self) -> bool:
+        """Whether the report lists the branches of the reference that were never taken."""
+        is_whole = self.campaigns.has_passed_documented_runs and not self.is_broken
+        return self.is_verbose and is_whole
+
+    @property
+    def can_use_cache(self) -> bool:
+        """Whether cached reports can be used, because no option changes how scopes are searched."""
+        asked = [value for name, value in self.given.items() if name != "workers"]
+        return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
+
+    def differs_from_record(self, scope: Scope, report: Report, /) -> bool:
+        """Return whether a search has other results than those that are recorded for its scope."""
+        return check_report.recorded_mismatch(scope, report) is not None
+
+    def failure_lines(self) -> list[str]:
+        """Return the report on the most harmful violation, which every format shows alike."""
+        if self.failure is None:
+            is_whole = self.is_named and len(self.reports) == 1 and not self.is_verbose
+            self.failure = list(
+                check_report.failure_lines(self.reports, is_whole=is_whole, is_named=self.is_named)
+            )
+        return self.failure
+
+    def suspected_edits(self, conclusion: Conclusion) -> list[Edit]:
+        """Return the edits that may have made the check fail, the most likely first."""
+        if self.edited is None:
+            has_failed = conclusion.verdict == "FAIL" or bool(self.error and self.error.rule)
+            self.edited = check_report.suspected_edits(self.reports) if has_failed else []
+            if has_failed and not self.edited and self.edit_check is not None:
+                self.edited = self.edit_check.edit.edits
+        return self.edited
+
+    def note_error(self, error: BaseException) -> ErrorReport:
+        """Store and return the report of an error that ends the check."""
+        self.error = error_report(error)
+        return self.error
+
+    def unsearched(self) -> dict[str, list[str]]:
+        """Return, by kind, the scopes, defects, findings and random runs that have no result."""
+        found = {"scopes": [scope.name for scope in self.skipped]}
+        records = self.records()
+        for kind in ("defect", "finding"):
+            caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
+            names = (each.name for each in records if each.kind == kind)
+            done = {each.record.name for each in caught}
+            found[f"{kind}s"] = [each for each in names if each not in done]
+        found["random runs"] = self.campaigns.unplayed()
+        return {kind: names for kind, names in found.items() if names}
+
+    def records(self) -> "list[ExpectedSearch]":
+        """Return the defects and findings whose recorded results this run must confirm."""
+        if not self.has_records:
+            return []
+        return [search for each in self.protocols for search in each.expected_searches()]

@@ -1,0 +1,164 @@
+"""The summary of `check`: what it has shown, and what was not searched or decided."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.commands.core.shared.check_report import (
+    Searched,
+    names_line,
+    why_undetermined,
+)
+from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, Hole
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.scopes.naming import parse_name
+from malachi_model.checker.model.scopes.counts import added_harm
+from malachi_model.checker.report.common.failures import MOST
+from malachi_model.checker.search.report import SAMPLED_COORDINATOR
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec.laws import harm, producing
+
+if TYPE_CHECKING:
+    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFindings
+
+LOSSES = frozenset(
+    each.__name__
+    for each in (
+        harm.no_acknowledged_record_is_lost,
+        harm.no_acknowledged_record_is_hidden,
+        producing.acknowledged_records_lie_below_the_edge,
+    )
+)
+"""The invariants that break only if an acknowledged record is lost, or hidden from consumers."""
+
+Breaches = set[tuple[str, str]]
+"""Known violations, as pairs of an invariant and the hole or finding that breaks it."""
+
+
+def known_violations(searched: Searched, expected: "DefectsAndFindings | None" = None) -> Breaches:
+    """Return the known violations that occurred in the scopes, or in the searches for findings."""
+    laws = (law for _, report in searched for law in report.laws)
+    found = {(law.name, name) for law in laws for name in law.but_for}
+    findings = () if expected is None else expected.findings.caught
+    return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
+
+
+def holes_causing(breaches: Breaches) -> list[Hole]:
+    """Return the holes that cause some of these violations, the most important first."""
+    names = {name for _, name in breaches}
+    return [hole for hole in CAUSES if names & {hole.name, *hole.variants}]
+
+
+def pass_claim(*, has_known_bugs: bool) -> str:
+    """Return what the verdict says of searches or random runs that have passed."""
+    if has_known_bugs:
+        return "nothing is broken apart from the known bugs"
+    return "no invariant was violated"
+
+
+def passed_lines(
+    searched: Searched,
+    expected: "DefectsAndFindings | None",
+    sampled: Sequence[str] = (),
+    *,
+    has_target_defects: bool = False,
+) -> Iterator[str]:
+    """Yield the details of a check that passed; `sampled` are the lines on its random runs."""
+    if searched:
+        yield f"Searched: every state of {counted(len(searched), 'scope')}."
+        yield from (f"  {line}" for line in protocol_lines(searched, expected))
+    if count := sum(SAMPLED_COORDINATOR in report.sampled for _, report in searched):
+        yield f"  In {count} of these scopes, what the coordinator can do is only sampled."
+    yield from sampled
+    if has_target_defects or (expected and expected.defects.caught):
+        yield "Self-test: the check caught every bug that we injected on purpose to test it."
+    yield ""
+    yield from next_command_lines(searched, expected)
+    yield "A proof of the target protocol: malachi-model prove --protocol target"
+
+
+def protocol_lines(
+    searched: Searched, expected: "DefectsAndFindings | None" = None
+) -> Iterator[str]:
+    """Yield what the searches have shown of each protocol that one of them ran."""
+    older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
+    repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
+    others = [each for each in older if parse_name(each[0].name).repairs != REPAIRS.keys()]
+    if holes_causing(breaches := known_violations(others, expected)):
+        is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
+        which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
+        if {protocol_of(scope) for scope, _ in others} == {TODAY}:
+            which = f"The {TODAY.adjective} protocol"
+        yield f"{which} violates invariants, but only because of its known bugs."
+        if holes_causing(losses(breaches)):
+            yield "Some of these bugs lose acknowledged records, or hide them from consumers."
+    if left := holes_causing(known_violations(repaired)):
+        yield names_line(
+            "The repaired protocol still has known bugs: ", [each.name for each in left]
+        )
+    elif repaired:
+        yield _no_violation_line("The repaired protocol, which fixes the known bugs,", repaired)
+    yield from _target_lines([each for each in searched if each[0].is_target])
+
+
+def _no_violation_line(protocol: str, searched: Searched) -> str:
+    # One small scope tests few invariants, so the sentence must not speak for the whole protocol.
+    return f"{protocol} violates no invariant in the {counted(len(searched), 'scope')} searched."
+
+
+def _target_lines(searched: Searched) -> Iterator[str]:
+    if searched:
+        yield _no_violation_line("The target protocol, a new design,", searched)
+    generated = [report.states for scope, report in searched if scope.is_generated]
+    if len(generated) > 1:
+        states = counted(sum(generated), "state")
+        yield (
+            f"{len(generated)} of its scopes are generated, and have no network partitions:"
+            f" {states}."
+        )
+
+
+def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
+    """Yield the commands that say more about the holes, if one occurred."""
+    breaches = known_violations(searched, expected)
+    if not (holes := holes_causing(losses(breaches)) or holes_causing(breaches)):
+        return
+    from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
+
+    names, variants = {name for _, name in breaches}, holes[0].variants
+    example = next((each for each in variants if each in names), next(iter(variants)))
+    yield f"{f'The {len(BUGS)} known bugs of Malachi:':<32}malachi-model findings"
+    yield f"A counterexample for one bug:   malachi-model explain {example}"
+
+
+def losses(breaches: Breaches) -> Breaches:
+    """Return the violations in which an acknowledged record is lost or hidden."""
+    return {(law, name) for law, name in breaches if law in LOSSES}
+
+
+def added_harm_lines(searched: Searched, *, is_whole: bool) -> Iterator[str]:
+    """Yield a warning if known holes excuse more violations than on record, and where they do."""
+    found = [f"  {it.name}: {said}" for it, report in searched for said in added_harm(it, report)]
+    if not found:
+        return
+    yield "Warning: more runs trigger known bugs than before. Check whether an edit is the cause."
+    shown = found if is_whole else found[:MOST]
+    yield from shown
+    if rest := len(found) - len(shown):
+        yield f"  and {rest} more; -v lists them"
+
+
+def undecided_lines(searched: Searched) -> Iterator[str]:
+    """Yield a line for each reason why searches gave no verdict, with the names of their scopes."""
+    scopes: dict[str, list[str]] = {}
+    for scope, report in searched:
+        if report.stopped_by is not None:
+            scopes.setdefault(f"stopped by {report.stopped_by}", []).append(scope.name)
+        elif (reason := why_undetermined(report)) is not None:
+            scopes.setdefault(f"undecided, as {reason}", []).append(scope.name)
+    return (names_line(f"{reason}: ", names) for reason, names in scopes.items())
+
+
+def not_searched_lines(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield a line for each kind in `names`, such as scopes, listing those not searched."""
+    return (names_line(f"{kind} not searched: ", some) for kind, some in names.items())

@@ -1,0 +1,89 @@
+"""`check --data symbolic`: searches in which batch sizes and byte counts are unknowns."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from types import MappingProxyType
+
+from malachi_model.checker.commands.core.checking.check_run import CheckRun
+from malachi_model.checker.commands.core.checking.check_searches import progress_callback
+from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
+from malachi_model.checker.search.report import (
+    Limits,
+    Report,
+)
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import Show
+from malachi_model.checker.support.verdicts import Conclusion, Untested
+from malachi_model.checker.support.wording import counted
+
+
+class SymbolicRun(CheckRun):
+    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
+
+    state_unit = "symbolic state"
+
+    refused: Mapping[str, str] = MappingProxyType({})
+    """For each scope that cannot be searched symbolically, the reason."""
+
+    def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
+        """Return the symbolic form of each scope that has one; store the others in `refused`.
+
+        If the user named the scopes, one without a symbolic form raises CommandError instead.
+        """
+        from malachi_model.checker.prove.documented.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
+
+        self.refused = {
+            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
+        }
+        for name, why in self.refused.items() if are_named else ():
+            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
+        if self.refused:
+            name = counted(len(self.refused), "other scope")
+            self.untested.append(Untested(name, "not offered for symbolic data", is_optional=True))
+        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
+
+    @property
+    def can_use_cache(self) -> bool:
+        """Always False: a symbolic search never uses a cached report."""
+        return False
+
+    def search_scope(self, scope: Scope, show: Show | None) -> Report:
+        """Search a scope symbolically, store the details in `seen`, and return its report."""
+        from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
+
+        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope))
+        found = search_all_integers(scope.build(), limits, self.given["memory"])
+        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
+        return check_report.with_milder_verdict(scope, found.report)
+
+    def prints_at_once(self, _scope: Scope) -> bool:
+        """Return True: each result is printed as soon as its search ends."""
+        return True
+
+    @property
+    def may_hide_known_bugs(self) -> bool:
+        """Whether a scope tolerates known bugs. This search does not say which have occurred."""
+        return any(tolerated_findings(scope.name) for scope in self.scopes)
+
+    def differs_from_record(self, _scope: Scope, _report: Report, /) -> bool:
+        """Return False: nothing is recorded for a symbolic search."""
+        return False
+
+    def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
+        """Yield the text report of one scope, with each invariant if details were requested."""
+        is_whole = self.is_verbose or self.is_named
+        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+
+    def extra_json(self) -> dict[str, object]:
+        """Return the additional fields of the JSON report."""
+        refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
+        return {"data": "symbolic", "refused": refused}
+
+    def lines(self, _conclusion: Conclusion, /) -> Iterator[str]:
+        """Yield lines on the scopes that were not searched."""
+        yield from (f"{scope.name}: not searched" for scope in self.skipped)
+        for why in dict.fromkeys(self.refused.values()):
+            names = ", ".join(name for name, each in self.refused.items() if each == why)
+            yield f"not offered: {names}: {why}"

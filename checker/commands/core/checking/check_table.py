@@ -1,0 +1,148 @@
+"""The table in the report of `check`, which has a row for each protocol."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from malachi_model.checker.commands.core.checking import check_summary
+from malachi_model.checker.commands.core.checking.check_state import CheckState
+from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared.check_report import Searched
+from malachi_model.checker.commands.core.shared.protocols import (
+    DOCUMENTED,
+    REPAIRED,
+    TARGET,
+    TODAY,
+    Protocol,
+    protocol_of,
+)
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.support.wording import counted
+
+LABELS = {
+    DOCUMENTED: "documented (Malachi's design)",
+    TODAY: "today (as Malachi is built)",
+    REPAIRED: "repaired (with our fixes)",
+    TARGET: "target (our redesign)",
+}
+"""The name of each protocol in the table, in the order in which a check takes them."""
+VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the baseline", "unfinished"
+UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation found"
+EDIT_RESULTS = {
+    "changed": "edited, no new violation found",
+    "not exercised": UNDECIDED,
+    "not equivalent": UNDECIDED,
+    "unfinished": UNFINISHED,
+    "broken": UNFINISHED,  # by another protocol, which has ended the check
+}
+"""The result of an edited protocol that has violated nothing, for each outcome of the edit."""
+
+
+class Row(NamedTuple):
+    """What a check has found in one protocol, and how much of it was searched."""
+
+    protocol: Protocol
+    result: str
+    scopes: int
+    runs: int
+    guided_runs: int = 0
+    """The runs that an edit has guided. They come first, and a violation there ends the check."""
+
+
+def rank_of(protocol: Protocol) -> int:
+    """Return the number of a protocol's row."""
+    return [*LABELS, protocol].index(protocol)
+
+
+def row_protocol(scope: Scope, checked: Sequence[Protocol]) -> Protocol:
+    """Return the protocol in whose row a scope counts.
+
+    A scope with only some repairs still has known bugs, so it counts as the documented protocol.
+    """
+    if len(checked) == 1:
+        return checked[0]
+    return protocol if (protocol := protocol_of(scope)) in LABELS else DOCUMENTED
+
+
+def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool) -> str:
+    """Return the result of one protocol's searches, given how its random runs have ended."""
+    if any(report.trace for _, report in searched):
+        return VIOLATED
+    if any(check_report.display_verdict(*each) == "changed" for each in searched):
+        return CHANGED
+    if not are_runs_whole or any(report.stopped_by for _, report in searched):
+        return UNFINISHED
+    if any(check_report.why_undetermined(report) for _, report in searched):
+        return UNDECIDED
+    return KNOWN_BUGS if has_known_bugs or check_summary.known_violations(searched) else CLEAN
+
+
+def rows_of(run: CheckState) -> Iterator[Row]:
+    """Yield a row for each protocol of which the check had something to do."""
+    for protocol in run.protocols if len(run.protocols) == 1 else LABELS:
+        searched = [it for it in run.reports if row_protocol(it[0], run.protocols) == protocol]
+        is_cut_short = any(row_protocol(it, run.protocols) == protocol for it in run.skipped)
+        campaigns = [it for it in run.campaigns.campaigns if it.protocol == protocol]
+        if not (searched or is_cut_short or campaigns):
+            continue
+        tallies = [tally for campaign in campaigns for tally in campaign.ended_tallies()]
+        runs = sum(tally.runs for tally in tallies)
+        result = result_of(
+            searched,
+            are_runs_whole=not is_cut_short and runs == sum(len(it.seeds) for it in campaigns),
+            has_known_bugs=any(tally.holes for tally in tallies),
+        )
+        if any(tally.failing is not None for tally in tallies):
+            result = VIOLATED
+        elif result in {KNOWN_BUGS, CLEAN}:
+            result = _result_of_other_checks(run, protocol) or result
+        if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
+            result = _with_harm(run, protocol, searched, result)
+        whole = sum(not (it.stopped_by or it.trace) for _, it in searched)
+        guided = run.edit_check.runs if run.edit_check else ()
+        guided_runs = sum(it.near.tally.runs for it in guided if it.protocol == protocol)
+        yield Row(protocol, result, whole, runs, guided_runs)
+
+
+def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
+    """Return what the check of an edit or the self-test holds against a protocol, if anything."""
+    is_edited = run.edit_check and any(it.protocol == protocol for it in run.edit_check.runs)
+    if is_edited and run.edit_outcome in EDIT_RESULTS:
+        return EDIT_RESULTS[run.edit_outcome]
+    if protocol == TARGET and any(each.problem for each in run.target_defects):
+        return CHANGED
+    if protocol == DOCUMENTED and run.expected:
+        searched = (*run.expected.defects.caught, *run.expected.findings.caught)
+        return CHANGED if any(result.problem for result in searched) else None
+    return None
+
+
+def _with_harm(run: CheckState, protocol: Protocol, searched: Searched, result: str) -> str:
+    """Return a protocol's result, which says so if its known bugs lost a record."""
+    expected = run.expected if protocol.has_expected_searches else None
+    if not check_summary.losses(check_summary.known_violations(searched, expected)):
+        return result
+    # We count the bugs of Malachi's code, which has fixed some design flaws and added others.
+    if protocol != TODAY:
+        return "loses records: known bugs, none new"
+    from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
+
+    return f"loses records: {len(BUGS)} known bugs, none new"
+
+
+def table_lines(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield the table with its heading; nothing if there are no rows."""
+    cells = [("protocol", "result", "exhaustive", "random")] if rows else []
+    for protocol, result, scopes, runs, guided_runs in rows:
+        label = LABELS.get(protocol, protocol.adjective)
+        searched, sampled = counted(scopes, "scope"), counted(runs, "run")
+        if result == VIOLATED:
+            # The check may have stopped at the violation, and a bare 0 would seem to deny it.
+            searched = searched if scopes else "none finished"
+            sampled = (
+                sampled if runs or not guided_runs else counted(guided_runs, "edit-guided run")
+            )
+        cells.append((label, result, searched, sampled))
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    for row in cells:
+        aligned = zip(row, "<<>>", widths, strict=True)
+        yield "  ".join(f"{cell:{side}{width}}" for cell, side, width in aligned)

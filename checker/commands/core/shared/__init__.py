@@ -1,0 +1,1 @@
+"""What several commands use: the `Protocol` objects, random runs, and reports of searches."""

@@ -1,0 +1,637 @@
+"""Formats the results of searches as text and as JSON."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import asdict, dataclass, replace
+from textwrap import shorten
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
+from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
+from malachi_model.checker.report.common.failures import (
+    MOST,
+    WIDTH,
+    broken_lines,
+    heading_line,
+    wrap_sentence,
+)
+from malachi_model.checker.report.common.severity import severity_of
+from malachi_model.checker.report.malachi.runs.counterexamples import (
+    displayed_trace,
+    steps_without_messages,
+    trace_json,
+    trace_report,
+)
+from malachi_model.checker.report.malachi.runs.edit_effects import first_changed_step
+from malachi_model.checker.report.malachi.runs.known_causes import findings_shown_by, may_be_known
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
+from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.search.audit import AuditError
+from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
+from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions import edits
+from malachi_model.checker.versions.edits import Edit
+from malachi_model.spec.premises import laws_read
+
+if TYPE_CHECKING:
+    from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
+    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFindings
+
+INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
+"""A search that stops early may have collected states that it has not checked."""
+
+
+def size_mismatch(scope: Scope, report: Report) -> str | None:
+    """Describe how a search differs from the recorded size; None if equal or not comparable."""
+    if scope.size is None or report.is_reduced:
+        return None
+    if report.trace is not None or report.stopped_by is not None:
+        return None
+    pinned = scope.size.states, scope.size.transitions, scope.size.depth
+    counted = report.states, report.transitions, report.depth
+    if counted == pinned:
+        return None
+    where = depth_mismatch_text(scope, report)
+    return (
+        f"{counted[0]:,} states, {counted[1]:,} transitions and depth {counted[2]}, but the"
+        f" recorded numbers are {pinned[0]:,}, {pinned[1]:,} and"
+        f" {pinned[2]}{where and f' ({where})'}"
+    )
+
+
+def recorded_mismatch(scope: Scope, report: Report) -> str | None:
+    """Describe how a scope's search differs from the results recorded for it, or return None.
+
+    It may differ in its size, in how often invariants were checked, or in which invariants never
+    apply.
+    """
+    size = size_mismatch(scope, report)
+    counts = count_problem(scope, report, is_resized=size is not None)
+    found = [size, *coverage_problems(scope, report), counts]
+    return "; ".join(each for each in found if each is not None) or None
+
+
+def applied_invariants(report: Report) -> set[str]:
+    """Return the names of a report's invariants, except those that are known never to apply."""
+    return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
+
+
+def why_undetermined(report: Report) -> str | None:
+    """Return why a search is undecided although it found no violation, or None if it is not."""
+    if report.verdict != "holds":
+        return None
+    if report.missed_goals:
+        goals = ", ".join(map(repr, report.missed_goals))
+        return f"no run reaches the goal{'s' if len(report.missed_goals) > 1 else ''} {goals}"
+    if report.states == 1:
+        return "no step changes anything in it"
+    return None if applied_invariants(report) else "no invariant applies in it"
+
+
+def verdict_of(report: Report) -> str:
+    """Return the verdict of a search; `undetermined` if it has not shown what it had to."""
+    return report.verdict if why_undetermined(report) is None else "undetermined"
+
+
+def sampled_phrase(searched: "Searched") -> str:
+    """Return what has to follow the verdict of a check: which parts its searches only sampled."""
+    if len(searched) == 1:
+        return searched[0][1].caveat
+    counts = Counter(part for _, report in searched if report.caveat for part in report.sampled)
+    parts = [f"{part} in {counted(count, 'scope')}" for part, count in counts.items()]
+    return f"; only sampled: {' and '.join(parts)}" if parts else ""
+
+
+def with_milder_verdict(scope: Scope, report: Report) -> Report:
+    """Return the report with `holds` for `broken` if no invariant broke and no size is recorded.
+
+    Such an ad hoc scope may be too small to reach each goal state and to fire
+    each rule. Those misses are still shown, but only a broken invariant fails the search.
+    A missed goal that the scope needs leaves it undecided.
+    """
+    fails = any(law.verdict == "broken" for law in report.laws)
+    if scope.size is not None or fails or report.verdict != "broken":
+        return report
+    missed = (goal.name for goal in report.goals if scope.needs_its_goals and not goal.reached)
+    return replace(report, verdict="holds", missed_goals=tuple(missed))
+
+
+def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield the result of each invariant and goal, then the holes and unexpected rule results."""
+    applied = applied_invariants(report)
+    for law in report.laws:
+        # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
+        is_vacuous = law.verdict == "holds" and law.name not in applied
+        word = "not tested" if is_vacuous else with_findings(law.verdict, law.but_for)
+        yield (
+            f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{precondition_note(scope, law)}"
+        )
+    for hole, times in report.known:
+        yield f"{'tolerated':<10} the known bug {hole}: {counted(times, 'step')} with a violation"
+    for goal in report.goals:
+        yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{states_phrase(goal)}"
+    for name in report.dead_rules:
+        yield f"dead       the rule {name} never fires"
+    for name in report.woken_rules:
+        yield f"woken      the rule {name} fires, although it is declared dead"
+
+
+def with_findings(verdict: str, findings: Sequence[str]) -> str:
+    """Return the verdict; `holds` also names any known findings, as in `holds except for F6`."""
+    return f"holds except for {', '.join(findings)}" if findings and verdict == "holds" else verdict
+
+
+def cases_note(law: LawReport) -> str:
+    """Return `: N cases` for how often an invariant was checked; "" if that was not counted."""
+    return "" if law.cases is None else f": {counted(law.cases, 'case')}"
+
+
+def precondition_note(scope: Scope, law: LawReport) -> str:
+    """Return a phrase on how often an invariant's precondition held, or why it never did."""
+    if law.met is None:
+        return ""
+    if law.met == 0:
+        reason = why_vacuous(scope.name, law.name) or why_never_met(law.name)
+        return f"; its precondition never holds here{reason and f': {reason}'}"
+    number = f"{'' if law.is_all else 'at least '}{law.met:,}"
+    return (
+        f"; its precondition holds in {number}"
+        if law.cases is not None
+        else f": required in {number} states"
+    )
+
+
+def states_phrase(goal: GoalReport) -> str:
+    """Return `: in N states` for the states that reach a goal; "" if none were counted."""
+    if not goal.states:
+        return ""
+    return f": in {'' if goal.is_all else 'at least '}{counted(goal.states, 'state')}"
+
+
+def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield how many invariants hold and goals are reached, then a line per problem or hole."""
+    held = sum(law.verdict == "holds" for law in report.laws)
+    reached = sum(goal.reached for goal in report.goals)
+    hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
+    felt = f"; bounds hit: {', '.join(hit)}" if hit else ""
+    yield (
+        f"{held} of {counted(len(report.laws), 'invariant')} hold, "
+        f"{reached} of {counted(len(report.goals), 'goal')} reached{felt}"
+    )
+    for line in invariant_lines(scope, report):
+        if not line.startswith(("holds", "reached")):
+            yield line
+
+
+def bound_lines(report: Report) -> Iterator[str]:
+    """Yield a line for each bound of the scope, which says whether the bound prevented any step.
+
+    A reduced search adds what it has assumed or sampled.
+    """
+    for bound in report.bounds:
+        yield f"{bound.felt:<10} the bound {bound.name}: {bound.text}"
+    yield from (f"{'checked':<10} {note}" for note in report.notes)
+
+
+def as_json(scope: Scope, report: Report) -> dict[str, object]:
+    """Return the JSON report of one scope."""
+    problem = recorded_mismatch(scope, report)
+    content: dict[str, object] = {
+        "name": scope.name,
+        "mode": scope.mode,
+        "but_for": list(report.but_for),
+        "verdict": verdict_of(report) if problem is None else "broken",
+        "states": report.states,
+        "transitions": report.transitions,
+        "depth": report.depth,
+        "seconds": round(report.seconds, 3),
+        "engine": report.engine,
+        "laws": [invariant_json(scope, law) for law in report.laws],
+        "goals": [goal_json(goal) for goal in report.goals],
+        "bounds": [asdict(bound) for bound in report.bounds],
+        "dead_rules": list(report.dead_rules),
+        "woken_rules": list(report.woken_rules),
+        "stopped_by": report.stopped_by,
+        "problem": problem,
+    }
+    if display_verdict(scope, report) == "changed":
+        content["changed"] = True
+    if report.known:
+        content["holes"] = dict(report.known)
+    if report.notes:
+        content["notes"] = list(report.notes)
+    if report.sampled:
+        content["sampled"] = list(report.sampled)
+    if scope.without:
+        content["without"] = list(scope.without)
+    if report.trace is not None:
+        content["trace"] = trace_json(displayed_trace(scope, report.trace))
+    return content
+
+
+def invariant_json(scope: Scope, law: LawReport) -> dict[str, object]:
+    """Return the JSON report entry for one invariant."""
+    content: dict[str, object] = {"name": law.name, "clause": law.clause, "verdict": law.verdict}
+    if law.but_for:
+        content["but_for"] = list(law.but_for)
+    if law.cases is not None:
+        content["cases"] = law.cases
+    if law.met is not None:
+        content |= {"met": law.met, "is_all_met": law.is_all}
+    reason = why_vacuous(scope.name, law.name) or why_never_met(law.name) if law.met == 0 else ""
+    return content | {"idle": reason} if reason else content
+
+
+def goal_json(goal: GoalReport) -> dict[str, object]:
+    """Return the JSON report entry for one goal, a kind of state that the search must reach."""
+    content: dict[str, object] = {"name": goal.name, "reached": goal.reached}
+    if goal.states is not None:
+        content |= {"states": goal.states, "is_all": goal.is_all}
+    return content
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraAnalyses:
+    """The results of optional extra analyses of one scope, in addition to its report."""
+
+    complaints: tuple[AuditError, ...] | None = None
+    """The problems that `--audit` found in the model; None if no audit was requested."""
+    traces: tuple[Trace, ...] = ()
+    """The shortest counterexamples, if more than one was requested."""
+    symbolic: "SymbolicResult | None" = None
+    """The additional results of a symbolic search."""
+    difference: tuple[str, ...] = ()
+    """Lines that show the first new and the first missing state, if the scope's size changed."""
+    parts: tuple[tuple[int, ...], int] | None = None
+    """If the search was split with `--parts`: which parts were searched, and how many there are."""
+
+    def as_json(self, scope: Scope) -> dict[str, object]:
+        """Return the fields that optional analyses, such as `--audit`, add to the JSON report."""
+        added: dict[str, object] = {}
+        if self.complaints is not None:
+            added["complaints"] = [each._asdict() for each in self.complaints]
+        if self.traces:
+            added["traces"] = [trace_json(displayed_trace(scope, trace)) for trace in self.traces]
+        if self.difference:
+            added["difference"] = list(self.difference)
+        if self.parts is not None:
+            added["parts"] = {"searched": list(self.parts[0]), "total": self.parts[1]}
+        if self.symbolic is not None:
+            names = ("shapes", "covered", "regions", "questions")
+            numbers = {"numbers": dict(self.symbolic.numbers)} if self.symbolic.numbers else {}
+            added["symbolic"] = {name: getattr(self.symbolic, name) for name in names} | numbers
+        return added
+
+    def lines(self, scope: Scope, command: str) -> Iterator[str]:
+        """Yield the lines that the optional analyses, such as `--audit`, add to the text report."""
+        if self.parts is not None:
+            said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
+            yield f"  {said}; a state counts once for each part that reaches it"
+        for complaint in self.complaints or ():
+            yield f"  determinism: {complaint.kind}: {complaint.text}"
+        if self.complaints == ():
+            yield (
+                "  determinism: the rules and invariants gave the same results when they were run"
+                " again"
+            )
+        for number, trace in enumerate(self.traces, 1):
+            yield f"shortest counterexample {number} of {len(self.traces)}:"
+            yield run_report(scope, trace, command)
+
+
+LONGEST = 270
+"""The most characters that the summary prints of one difference: three lines."""
+
+Searched = Sequence[tuple[Scope, Report]]
+
+
+@dataclass(frozen=True, slots=True)
+class BrokenInvariant:
+    """A broken invariant, and the scope with its shortest counterexample."""
+
+    law: LawReport
+    scope: Scope
+    trace: Trace
+    scopes: tuple[str, ...]
+    """All scopes in which the invariant is broken."""
+
+
+def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
+    """Return each broken invariant with its shortest counterexample, invariants of harm first."""
+    found: dict[str, list[tuple[int, int, Scope, Trace]]] = {}
+    for index, (scope, report) in enumerate(searched):
+        if report.trace is not None:
+            place = (len(report.trace.moves), index, scope, report.trace)
+            found.setdefault(report.trace.law.name, []).append(place)
+    laws = []
+    for places in found.values():
+        _, _, scope, trace = min(places, key=lambda each: each[:2])
+        laws.append(
+            BrokenInvariant(trace.law, scope, trace, tuple(each[2].name for each in places))
+        )
+    return tuple(sorted(laws, key=_sort_key))
+
+
+def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
+    """Return the sort key of a broken invariant.
+
+    Invariants of harm come first: they show the damage that the others only make possible.
+    """
+    if broken.scope.is_target:
+        from malachi_model.checker.model.target.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
+
+        return True, rank_of(broken.law.name), len(broken.trace.moves)
+    module = getattr(laws_read().get(broken.law.name), "__module__", "")
+    return (
+        not module.endswith(".laws.harm"),
+        severity_of(broken.law.clause),
+        len(broken.trace.moves),
+    )
+
+
+def names_line(heading: str, names: Sequence[str]) -> str:
+    """Return one line with a heading, as many names as fit, and the number of the other names."""
+    line = heading
+    for shown in range(len(names), 0, -1):
+        rest = f" and {len(names) - shown} more" if shown < len(names) else ""
+        if len(line := f"{heading}{', '.join(names[:shown])}{rest}") <= WIDTH:
+            break
+    return line
+
+
+def recorded_change_lines(
+    searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
+) -> Iterator[str]:
+    """Yield the report lines on scopes, defects and findings that differ from their records.
+
+    Long lists are cut short unless `is_whole` is set. A broken invariant shortens them further.
+    """
+    changed = [
+        (scope.name, each) for scope, report in searched for each in change_messages(scope, report)
+    ]
+    names = [*dict.fromkeys(name for name, _ in changed)]
+    # With an invariant broken these say nothing of their own: what it forbids changes them too.
+    is_broken = any(report.trace for _, report in searched)
+    shown = changed if is_whole else [] if is_broken else changed[:MOST]
+    for name, each in shown:
+        said = f"changed: {name}: {each}"
+        yield wrap_sentence(
+            said if is_whole else shorten(said, LONGEST, placeholder=" ... (add -v)")
+        )
+    if rest := [*dict.fromkeys(name for name, _ in changed[len(shown) :])]:
+        yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
+    if expected is None:
+        return
+    for kind, found in (("defects", expected.defects), ("findings", expected.findings)):
+        problems = [each.problem for each in found.caught if each.problem is not None]
+        if problems and is_broken:
+            yield wrap_sentence(
+                f"{len(problems)} of {len(found.caught)} {kind} differ from their recorded"
+                f" results; once every invariant holds, look at them with: malachi-model {kind}"
+            )
+            continue
+        told_here = problems if is_whole else problems[:MOST]
+        yield from (wrap_sentence(f"changed: {each}") for each in told_here)
+        if more := len(problems) - len(told_here):
+            yield f"and {more} more of the {kind}: malachi-model {kind}"
+
+
+def change_messages(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield each way in which a search without a counterexample differs from what is expected."""
+    if report.trace is not None:
+        return
+    problem = recorded_mismatch(scope, report)
+    if problem is not None:
+        yield problem
+    if report.verdict == "broken":
+        yield from (f"no state reaches {goal.name}" for goal in report.goals if not goal.reached)
+        yield from (f"the rule {name} never fires" for name in report.dead_rules)
+        yield from (
+            f"the rule {name} fires, although it is declared dead" for name in report.woken_rules
+        )
+
+
+def failure_lines(
+    searched: Searched, *, is_whole: bool = False, is_named: bool = False
+) -> Iterator[str]:
+    """Yield the last lines of a failed check, which show the broken invariants, if there are any.
+
+    The most harmful broken invariant comes last, with a run, and the others are named before it.
+    With `is_whole`, a long run is printed with all that each step changes. The run of a script is
+    shrunk, unless the user has named that very run (`is_named`).
+    """
+    laws = broken_invariants(searched)
+    if not laws:
+        return
+    first, *others = laws
+    shown = others if len(others) <= MOST + 1 else others[:MOST]
+    for each in shown:
+        yield names_line(f"also violated: {each.law.name} [{each.law.clause}] in ", each.scopes)
+    if len(shown) < len(others):
+        yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
+    if first.scope.is_target and (story := _target_story_lines(first, is_named=is_named)):
+        yield from story
+        return
+    law, scope, trace, source = first.law, first.scope, first.trace, ""
+    if scope.script and not (is_named and scope.is_one_run):
+        from malachi_model.checker.report.malachi.runs.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
+
+        if shrunk := shrunk_counterexample(scope, trace):
+            source, is_whole = "" if scope.is_one_run else scope.name, False
+            scope, trace = shrunk
+    edited = edits.edited_definitions()
+    effect = first_changed_step(scope, trace, edited)
+    told = story_of_scope(scope, trace, edited)
+    is_abridged = told.is_long and not is_whole
+    which = " to the most harmful one" if others else ""
+    # The harm of a broken rule may need the acts that shrinking has removed.
+    harmful = (
+        (first.scope, first.trace) if source and law.name not in INVARIANTS else (scope, trace)
+    )
+    harm = describe_harm(*harmful, is_edited=effect is not None)
+    heading = heading_line(scope, trace, which, source)
+    yield from ("", *told.lines(harm, heading, is_whole=is_whole), "")
+    yield from broken_lines(scope, law, harm)
+    if earlier := scope.without[len(first.scope.without) :]:
+        yield names_line("  On the way, it violates: ", earlier)
+    if more := [name for name in first.scopes if name != first.scope.name]:
+        yield names_line("  Also in: ", more)
+    yield from () if effect else known_finding_hint(scope, law.name)
+    yield from _experiment_lines(scope, law.name)
+    yield from edit_lines(edited, effect.functions if effect else ())
+    if not scope.again:
+        yield f"To see which other invariants are violated, add --without {law.name}"
+    yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
+
+
+def run_report(scope: Scope, trace: Trace, command: str) -> str:
+    """Return a counterexample that is not shrunk, with its steps numbered as in its saved case."""
+    if scope.is_target:
+        from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
+
+        if told := story_in_scope(scope, trace, is_named=True):
+            story, harm = told
+            ending = [*broken_lines(scope, trace.law, harm), f"See it again: {command}"]
+            return "\n".join([*story, "", *ending])
+    return trace_report(scope, trace, command)
+
+
+def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]:
+    """Return the report on a counterexample of the target, or nothing if it has no story."""
+    from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
+
+    law, scope = broken.law, broken.scope
+    if (told := story_in_scope(scope, broken.trace, is_named=is_named)) is None:
+        return []
+    story, harm = told
+    lines = ["", *story, "", *broken_lines(scope, law, harm)]
+    if more := [name for name in broken.scopes if name != scope.name]:
+        lines.append(names_line("  Also in: ", more))
+    lines += edit_lines(edits.edited_definitions())
+    if not scope.again:
+        lines.append(f"To see which other invariants are violated, add --without {law.name}")
+    return [*lines, f"See it again: {scope.command}"]
+
+
+def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
+    """Yield why a known hole does not excuse a run in which it is open, if that is the case."""
+    if not scope.is_one_run:
+        return
+    from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
+
+    if invariant in unexcused_invariants(scope):
+        yield "  This bug is new: in this run, the invariant is violated only with your edit."
+
+
+def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield a short form of a report's counterexample, for use while the check goes on."""
+    assert report.trace is not None, "an invariant is violated"
+    law = report.trace.law
+    yield from story_of_scope(scope, report.trace).step_lines(is_whole=False)
+    yield f"This violates {law.name} [{law.clause}]. See it again: {scope.command}"
+
+
+def edit_lines(edited: Sequence[Edit], first: Collection[str] = ()) -> Iterator[str]:
+    """Yield a line that names the edited definitions, if any, starting with `first`."""
+    if edited:
+        yield wrap_sentence(edits.edits_sentence(edited, first))
+
+
+def suspected_edits(searched: Searched) -> list[Edit]:
+    """Return the edits, beginning with those that change the most harmful counterexample."""
+    edited = edits.edited_definitions()
+    for broken in broken_invariants(searched)[:1]:
+        if effect := first_changed_step(broken.scope, broken.trace, edited):
+            return edits.ranked(edited, effect.functions)
+    return edited
+
+
+def table_rows(searched: Searched) -> Iterator[str]:
+    """Yield a table row for each searched scope."""
+    width = max((len(scope.name) for scope, _ in searched), default=0)
+    for scope, report in searched:
+        size = f"{report.states:>11,} states, depth {report.depth:>2}"
+        laws = counted(len(report.laws), "invariant")
+        laws = laws if report.trace is None else report.trace.law.name
+        word = display_verdict(scope, report)
+        named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
+        yield f"{named}{size}  {format_duration(report):>7}  {word}: {laws}{report.caveat}"
+
+
+def format_duration(report: Report) -> str:
+    """Format the duration of a search, or return `cached`."""
+    return "cached" if report.is_cached else f"{report.seconds:.1f} s"
+
+
+def display_verdict(scope: Scope, report: Report) -> str:
+    """Return a search's verdict, or `changed` if it only differs from its recorded results."""
+    is_changed = any(change_messages(scope, report))
+    return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
+
+
+def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield the first lines of a scope's report: verdict, size, changes and any early stop."""
+    mode = f", mode {scope.mode}{' (production)' * (scope.mode == 'raft')}" if scope.mode else ""
+    yield (
+        f"{scope.name}: {display_verdict(scope, report)}, "
+        f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
+        f"depth {report.depth}{mode}, {format_duration(report)}{report.caveat}"
+    )
+    yield from (wrap_sentence(each, "  ") for each in change_messages(scope, report))
+    if (doubt := why_undetermined(report)) is not None:
+        yield f"  {doubt}"
+    if report.stopped_by is not None:
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
+
+
+def detail_lines(
+    scope: Scope, report: Report, seen: ExtraAnalyses, *, is_verbose: bool
+) -> Iterator[str]:
+    """Yield the report of a scope that the user named: a summary line, and a line for each problem.
+
+    With `is_verbose`, add its counterexample and each invariant, goal and bound.
+    """
+    yield from _heading_lines(scope, report)
+    if is_verbose and report.trace is not None and not seen.traces:
+        if scope.is_target:
+            yield "These are the search's own steps. The report below numbers the run differently."
+        yield trace_report(scope, report.trace, scope.command)
+    yield from seen.lines(scope, scope.command)
+    goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
+    if is_verbose:
+        yield from (f"  {line}" for line in (*invariant_lines(scope, report), *bound_lines(report)))
+    elif report.verdict == "holds" and (goals or rules):
+        missed = [f"{counted(goals, 'goal')} not reached"] if goals else []
+        missed += [f"{counted(rules, 'rule')} never fired"] if rules else []
+        yield f"  within these bounds: {', '.join(missed)}; -v lists them"
+
+
+def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
+    """Yield a hint that a broken invariant may be a known finding, with the findings' names.
+
+    These are the findings that the scope was written to show, or else all that break the invariant.
+    """
+    if not may_be_known(scope):
+        return
+    from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS  # noqa: PLC0415 - slow to import
+
+    if names := findings_shown_by(scope) or [each.name for each in FINDINGS if each.law == law]:
+        yield names_line(
+            "  This may be a known counterexample (`malachi-model explain ID`): ", names
+        )
+
+
+def symbolic_lines(
+    scope: Scope, report: Report, seen: ExtraAnalyses, *, is_whole: bool
+) -> Iterator[str]:
+    """Yield the text report of one symbolic search."""
+    result = seen.symbolic
+    assert result is not None, f"{scope.name} was searched with unknown integers"
+    let_pass = (
+        f", except for any of {', '.join(known)}"
+        if (known := tolerated_findings(scope.name))
+        else ""
+    )
+    yield (
+        f"{scope.name}: {verdict_of(report)} for all batches and bytes{let_pass},"
+        f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
+        f" depth {report.depth}, {report.seconds:.1f} s"
+    )
+    yield (
+        f"  {counted(result.shapes, 'shape')}; {counted(result.covered, 'state')} covered by"
+        f" others; {counted(result.regions, 'set')} of integers told apart, by"
+        f" {counted(result.questions, 'question')} to the solver"
+    )
+    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
+        yield f"  {line}"
+    if report.stopped_by is not None:
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
+    yield from (f"  {line}" for line in bound_lines(report))
+    if report.trace is not None:
+        yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
+        again = f"malachi-model check --data symbolic {scope.name}"
+        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))

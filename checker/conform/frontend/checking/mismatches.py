@@ -1,0 +1,349 @@
+"""Describes a mismatch: what the adapter sent, what was allowed, and the broken rule.
+
+For example, after `record_seal` a frontend's next offset is 9, and only 7 is allowed. The
+*signature* of this mismatch is `fail/state record_seal state.offsets`. Its *cause* adds the
+violated rule, and `expected a lower number, got a higher number`. Neither has ids or numbers from
+the run, so the failures of one bug in many scenarios fall into one group.
+
+In a `PathChange`, `before` is the allowed value, and `after` is the observed one.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import cache
+from typing import Literal, NamedTuple, get_args
+
+from malachi_model.checker.conform.frontend.checking import phrases
+from malachi_model.checker.conform.frontend.checking.phrases import with_short_ids
+from malachi_model.checker.model.cases import broken_rules
+from malachi_model.checker.model.cases.broken_rules import CALLS, OF_CALL, READS, STATE, VIEWS
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.support.differences import (
+    ABSENT,
+    PathChange,
+    differences,
+    format_scalar,
+    shown,
+)
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.spec.clauses import clauses, sentence_of
+from malachi_model.spec.replies import Refusal
+
+Outcome = Literal[
+    "pass",
+    "fail/reply",
+    "fail/effect",
+    "fail/state",
+    "fail/crash",
+    "unsupported",
+    "error/exit",
+    "error/timeout",
+    "error/protocol",
+    "flaky",
+    "inconclusive",
+]
+OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
+PLACES = 12
+"""How many differing fields a report of a mismatch lists at most."""
+ALLOWED = 6
+"""How many of the allowed messages a report of a mismatch prints at most."""
+WIDTH = 400
+REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
+    "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
+    "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
+}
+"""For each call, the fields of its reply in order, each with the rule that governs it."""
+
+
+class FailureCause(NamedTuple):
+    """The description by which similar failures are grouped; it has no ids and no numbers."""
+
+    clause: str
+    call: str
+    path: str
+    """The path of the field that differs from the allowed value, such as `reply.skips`."""
+    rule: str
+    """How the field differs, such as `expected no_replicas, got a crash`."""
+
+
+class CauseKey(NamedTuple):
+    """Identifies a failure cause in the list of known failures.
+
+    `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
+    """
+
+    clause: str
+    signature: str
+    rule: str
+
+
+@dataclass(frozen=True, slots=True)
+class CallMismatch:
+    """A mismatch: the first message that is not allowed, and the messages that were allowed."""
+
+    outcome: Outcome
+    step: int
+    """Index of the step in the run."""
+    broker: str
+    op: str
+    text: str
+    """A one-line description of the mismatch."""
+    clause: str = ""
+    observed: object = None
+    allowed: tuple[object, ...] = ()
+    places: tuple[PathChange, ...] = ()
+    """The differences between the observed value and the closest allowed one."""
+    messages: int = 0
+    """The number of messages exchanged up to the mismatch."""
+    clause_of_place: str = ""
+    """The rule that was first chosen from the call and the wrong field alone.
+
+    It is set only if `clause` was then replaced by a more specific rule.
+    """
+    replies: Mapping[int, object] = field(default_factory=dict, compare=False)
+    """The replies of the run's calls up to the mismatch, by the index of their steps."""
+    near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
+    """The causes of similar failures (same call and field) that shrinking came across."""
+    suspects: tuple[str, ...] = field(default=(), compare=False)
+    """The known bugs of Malachi that would explain the mismatch."""
+    bug: str = field(default="", compare=False)
+    """The first of these whose own scenarios the frontend fails too; empty if there is none."""
+    same_as: CauseKey | None = field(default=None, compare=False)
+    """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
+
+    @property
+    def key(self) -> CauseKey:
+        """The key by which this mismatch is grouped, and written to the list of known failures."""
+        return self.same_as or self.own_key
+
+    @property
+    def own_key(self) -> CauseKey:
+        """The key that this mismatch has if no known bug explains it."""
+        return CauseKey(self.clause, self.signature, self.cause.rule)
+
+    @property
+    def general_key(self) -> CauseKey:
+        """Like `key`, but with the rule chosen from the call and the wrong field alone.
+
+        Known failures that list no `scenarios` may use this key.
+        """
+        return self.own_key._replace(clause=self.clause_of_place or self.clause)
+
+    @property
+    def crash_kind(self) -> str:
+        """The kind of the frontend's crash, without its message; empty if it did not crash."""
+        return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
+
+    @property
+    def signature(self) -> str:
+        """The outcome, call and wrong field as one string, equal for similar mismatches."""
+        return " ".join(
+            part for part in (self.outcome, self.op, first_diff_path(self.places)) if part
+        )
+
+    @property
+    def cause(self) -> FailureCause:
+        """The rule, call, field and kind of difference, by which mismatches are grouped."""
+        if self.places:
+            allowed_value, observed_value = self.places[0].before, self.places[0].after
+        else:
+            allowed_value, observed_value = next(iter(self.allowed), ABSENT), self.observed
+        expected = describe_kind(allowed_value, observed_value)
+        got = (
+            "a crash"
+            if self.outcome == "fail/crash"
+            else describe_kind(observed_value, allowed_value)
+        )
+        if got == expected:
+            got = f"another {got}"
+        rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
+        return FailureCause(self.clause, self.op, first_diff_path(self.places), rule)
+
+    def lines(self) -> Iterator[str]:
+        """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
+        where = self.op or "the conversation"
+        yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
+        if self.clause:
+            yield f"  {self.clause}: {sentence_of(self.clause)}"
+            yield f"  {harm_sentence(self.clause)}"
+        if self.outcome == "fail/state":
+            many = len(self.allowed)
+            which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
+            yield f"  differences from the {which}:"
+        else:
+            yield from self._message_lines()
+        for difference in self.places[:PLACES]:
+            yield f"  {difference_in_words(difference)}"
+        if len(self.places) > PLACES:
+            yield f"  and {len(self.places) - PLACES} more differences"
+
+    def _message_lines(self) -> Iterator[str]:
+        """Yield a line for the observed message, and for the first allowed ones."""
+        if self.observed is not None:
+            yield f"  observed: {format_truncated(self.observed)}"
+        for number, each in enumerate(self.allowed[:ALLOWED], 1):
+            yield f"  allowed {number} of {len(self.allowed)}: {format_truncated(each)}"
+
+
+def describe_kind(value: object, other: object) -> str:
+    """Describe a value briefly: an error by name, a constant as itself, others by their type.
+
+    A number is described relative to `other`.
+    """
+    if isinstance(value, Refusal):
+        return value.name
+    if isinstance(value, Enum | bool):
+        return format_value(value)
+    if isinstance(value, int) and isinstance(other, int):
+        return "a higher number" if value > other else "a lower number"
+    if value is None or value is ABSENT:
+        return format_value(value)
+    return type(value).__name__
+
+
+def difference_in_words(difference: PathChange) -> str:
+    """Format a difference: the field's path, the allowed value and the observed value."""
+    allowed, observed_value = (
+        format_truncated(difference.before),
+        format_truncated(difference.after),
+    )
+    return f"{with_short_ids(difference.path)}: {allowed} is allowed, {observed_value} came"
+
+
+def format_truncated(value: object) -> str:
+    """Format a value on one line, truncated if it is long."""
+    text = phrases.format_compactly(value) or phrases.in_words(value)
+    return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
+
+
+def format_value(value: object) -> str:
+    """Format a value for readers, with enums as their values, such as `sealed`."""
+    return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else format_scalar(one))
+
+
+def first_diff_path(places: tuple[PathChange, ...]) -> str:
+    """Return the path of the first difference, without the indexes in brackets."""
+    if not places:
+        return ""
+    kept, depth = [], 0
+    for character in places[0].path:
+        depth += character == "["
+        if depth == 0:
+            kept.append(character)
+        depth -= character == "]"
+    return "".join(kept)
+
+
+def closest_differences(
+    allowed: Iterable[object], observed: object, path: str
+) -> tuple[PathChange, ...]:
+    """Return the differences between the observed value and the closest allowed one."""
+    found = [differences(each, observed, path) for each in allowed]
+    return min(found, key=len, default=())
+
+
+def summarise(finding: CallMismatch) -> str:
+    """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
+    cause = finding.cause
+    call = cause.call or "the conversation"
+    expected, is_compared, got = cause.rule.partition(", got ")
+    # After an error such as a timeout, there are no two values to compare.
+    if not is_compared:
+        return f"{call}: {cause.rule}, {finding.text}"
+    if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
+        allowed_value, observed_value = finding.places[0].before, finding.places[0].after
+        should, did = phrases.as_verb_phrase(allowed_value), phrases.as_verb_phrase(observed_value)
+        return f"{call}: it should {should}, and not {did}"
+    where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
+    return f"{call}: {expected}{where}, got {got}"
+
+
+def harm_sentence(clause: str) -> str:
+    """Return a sentence on the harm that users may see if a frontend breaks a rule."""
+    found = harm_sentences()
+    return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
+
+
+@cache
+def harm_sentences() -> Mapping[str, str]:
+    """Map rule ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
+    listed = shipped_toml("malachi_model.checker.conform.frontend.checking", "harm_to_users.toml")
+    return {name: text for text, names in listed.items() for name in names.split()}
+
+
+OPENED = "PLC-2"
+PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
+"""Maps fields of a frontend's state to their names in recordings, where those differ."""
+
+
+def clause_of_call(op: str) -> str:
+    """Return the id of the rule that governs a call as a whole."""
+    if op == "domain_violations_over":
+        return CALLS["domain_violations"]
+    return CALLS.get(op, OPENED)
+
+
+def clause_of_reply(op: str, path: str) -> str:
+    """Return the id of the rule that a wrong field of a reply violates.
+
+    In the replies of reads and of `produce_plan`, the fields have rules of their own.
+    """
+    for part, clause in REPLY_PARTS.get(op, {}).items():
+        if path.startswith(f"reply.{part}"):
+            return clause
+    return clause_of_call(op)
+
+
+@cache
+def clause_naming_error(op: str, name: str) -> str:
+    """Return the id of the first rule that mentions this call and this error; empty if none."""
+    clause_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
+    return next(clause_ids, "")
+
+
+def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
+    """Return the id of the rule for an error among a call's replies, or "" if there is none."""
+    names = (each.name for each in replies if isinstance(each, Refusal))
+    return next((found for name in names if (found := clause_naming_error(op, name))), "")
+
+
+def clause_of_effect(op: str, allowed: object, path: str) -> str:
+    """Return the id of the rule that requires the request `allowed` in the call `op`."""
+    match allowed:
+        case environment.CommandEffect(command):
+            return broken_rules.SENT.get(command.tag, clause_of_call(op))
+        case environment.ReplicateEffect():
+            return "PRD-15"
+        case environment.ReadEffect():
+            return READS.get(path.rpartition(".")[2], "RDG-3")
+        case _:
+            return clause_of_call(op)
+
+
+def clause_of_state(op: str, path: str, mode: Mode) -> str:
+    """Return the id of the rule that is broken if the state's field at `path` is wrong."""
+    # The top-level field: `heads` in `state.heads[t.0].bytes`.
+    part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
+    part = PARTS.get(part, part)
+    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
+    # A rule about this field in this call takes precedence over the field's general rule.
+    return OF_CALL.get((op, part), of_part)
+
+
+FILE = "unobserved.toml"
+
+
+@cache
+def unobserved_clauses() -> Mapping[str, str]:
+    """Map the id of each rule that these tests cannot observe to the reason.
+
+    Such rules are about callers, stores or coordinators.
+    """
+    return {each["id"]: each["reason"] for each in read_unobserved()["clause"]}
+
+
+def read_unobserved() -> Mapping[str, list[dict[str, str]]]:
+    """Read `unobserved.toml`: the rules and replies that these tests cannot check."""
+    return shipped_toml("malachi_model.checker.conform", FILE)

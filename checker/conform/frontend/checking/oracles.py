@@ -1,0 +1,165 @@
+"""Asks an implementation for its own hashing and placement, and trusts the answers.
+
+Languages hash differently. An adapter that declares an oracle is asked for the position of each key
+and for its ranking of brokers for each segment, and the reference runs on these answers.
+
+For example, the reference needs the position of the key `a` to predict a produce. The harness first
+sends the adapter the call `position`, and then expects the record in the range that owns the
+answer.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from malachi_model.checker.conform.frontend.checking import behaviours
+from malachi_model.checker.conform.transport import reported_state
+from malachi_model.checker.conform.transport.messages import Capabilities
+from malachi_model.checker.model.common.wire_codecs import Memoized
+from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.vnodes import single
+from malachi_model.spec.vocabulary import Broker, Position, SegmentId
+
+Question = tuple[bytes | None, int] | SegmentId
+"""Something that the adapter is asked to compute with its own hash.
+
+A key and a keyspace size ask for the key's position. A segment id asks for the order of preference
+of the brokers.
+"""
+Ask = Callable[[Question], Any]
+"""A function that asks the implementation for a key's position or a ranking of brokers.
+
+A ranking begins with the preferred broker.
+"""
+
+
+class UnaskedError(Exception):
+    """Raised when the reference needs a hash result that the adapter has not given yet.
+
+    A hash result is a key's position, or the order of brokers for a segment.
+    """
+
+
+class Oracles:
+    """Caches an implementation's key positions and broker rankings across runs.
+
+    Each run asks again, so that its messages do not depend on earlier runs. If an answer is
+    unchanged, the results computed from it stay cached.
+    """
+
+    def __init__(self, universe: tuple[Broker, ...] = ()) -> None:
+        self.universe = universe
+        """All storage brokers on which this run may place a segment."""
+        self.ask: Ask | None = None
+        """The function that asks the adapter for a hash result; None while it is busy."""
+        self._known: dict[Question, Any] = {}
+        """The implementation's answers so far: a key's position, or each broker's rank."""
+        self._asked: set[Question] = set()
+        """The key positions and broker rankings already requested in this run."""
+        self._needed: dict[Question, None] = {}
+        """The key positions and broker rankings that the current call depends on, in order."""
+        self._predictions: Memoized[tuple[behaviours.Behaviour, tuple[Question, ...]]] = Memoized(
+            self._predict
+        )
+
+    def begin_run(self) -> None:
+        """Start a new run: each hash result is requested from the adapter again."""
+        self._asked.clear()
+
+    def predict(
+        self, call: behaviours.CallInput, frontend: Frontend, world: Backend
+    ) -> behaviours.Behaviour:
+        """Run a call on the reference, with hash results asked of the adapter instead of `phash2`.
+
+        If the adapter cannot be asked now, its answers from earlier runs are used. Raises
+        UnaskedError if one is missing.
+        """
+        behaviour, needed = self._predictions(*call, frontend, world)
+        if self.ask is not None and any(self._refresh_answer(question) for question in needed):
+            # An answer has changed since this prediction was cached, and the cache is now empty.
+            return self.predict(call, frontend, world)
+        return behaviour
+
+    def _predict(self, *parts: Any) -> tuple[behaviours.Behaviour, tuple[Question, ...]]:  # noqa: ANN401 # of a call
+        """Run a call on the reference; return its behaviour and the hash results that it needed."""
+        self._needed = {}
+        found = behaviours.run_on_reference(*parts)
+        return found, tuple(self._needed)
+
+    def position_of(self, key: bytes | None, size: int) -> Position:
+        """Return a key's position in a keyspace of `size`, by the tested frontend's own hash."""
+        found: Position = self._hash_result((key, size))
+        return found
+
+    def rank_of(self, segment_id: SegmentId, broker: Broker) -> int:
+        """Return a broker's rank for a segment as the adapter orders them; higher is preferred."""
+        found: int = self._hash_result(segment_id)[broker]
+        return found
+
+    def _hash_result(self, question: Question) -> Any:  # noqa: ANN401 # by the question
+        """Return the adapter's result for a hash, and note its use. Raises UnaskedError."""
+        self._needed[question] = None
+        self._refresh_answer(question)
+        if question not in self._known:
+            raise UnaskedError
+        return self._known[question]
+
+    def _refresh_answer(self, question: Question) -> bool:
+        """Ask the adapter once per run and cache its answer; return whether it has changed."""
+        if self.ask is None or question in self._asked:
+            return False
+        answer = self.ask(question)
+        if isinstance(question, SegmentId):
+            answer = {broker: -index for index, broker in enumerate(answer)}
+        self._asked.add(question)
+        if self._known.setdefault(question, answer) == answer:
+            return False
+        self._known[question] = answer
+        self._predictions.cache_clear()
+        return True
+
+
+BLANK = reported_state.BLANK
+
+
+def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
+    """Return a reference frontend, not yet opened, that uses the adapter's hash results.
+
+    It does so for key positions and for the order of brokers, if the adapter declares them as
+    `oracle`.
+    """
+    options = Options(())
+    if capabilities.position == "oracle":
+        options = replace(options, position_fun=oracles.position_of)
+    if capabilities.placement == "oracle":
+        options = replace(options, rank_fun=oracles.rank_of)
+    return Frontend(options, single())
+
+
+class OracleAnswers:
+    """Caches the key positions and broker rankings that one running adapter has reported.
+
+    It also holds the unopened reference frontends that use them.
+    """
+
+    def __init__(self, capabilities: Capabilities) -> None:
+        self._capabilities = capabilities
+        self._has_own_hash = "oracle" in {capabilities.position, capabilities.placement}
+        self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
+
+    def begin_run(
+        self, universe: tuple[Broker, ...]
+    ) -> tuple[Oracles, Frontend, behaviours.Foresee]:
+        """Begin a run; return its oracles, an unopened frontend, and the predictor of its calls.
+
+        They use the adapter's hashes only if the adapter declares oracles.
+        """
+        if not self._has_own_hash:
+            return Oracles(universe), BLANK, behaviours.predict
+        if universe not in self._known:
+            oracles = Oracles(universe)
+            self._known[universe] = oracles, blank_frontend(self._capabilities, oracles)
+        oracles, blank = self._known[universe]
+        oracles.begin_run()
+        return oracles, blank, oracles.predict

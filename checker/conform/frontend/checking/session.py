@@ -1,0 +1,483 @@
+"""Plays steps against an adapter, simulates its environment and checks every message.
+
+An *adapter* is the program that connects the frontend under test to this harness. The specification
+leaves choices, and a reply does not always show which one a frontend has made. So the session keeps
+all *possible states* of each frontend. For a call, it runs the reference from each of them in each
+allowed way, and keeps the results that match the adapter's messages. If none is left, that is a
+mismatch.
+
+For example, a call may leave the next offset at 5 or at 7, and replies `ok` either way. Both states
+are kept, until the next produce reserves offset 7 and so rules out the first.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state. An adapter with its own hash is an *oracle*:
+the reference asks it for key positions and broker rankings.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from malachi_model.checker.conform.frontend.checking import mismatches
+from malachi_model.checker.conform.frontend.checking.behaviours import (
+    UNLEARNED,
+    Behaviour,
+    CallInput,
+    PossibleState,
+    allowed_behaviours,
+    planned_ranges,
+)
+from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
+from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
+from malachi_model.checker.conform.frontend.checking.logged_views import command_log
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.oracles import (
+    OracleAnswers,
+    Question,
+    UnaskedError,
+)
+from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
+from malachi_model.checker.conform.frontend.checking.steps import (
+    BrokerCall,
+    Fork,
+    Load,
+    RunEnvironment,
+    StateCheck,
+    Step,
+    ViewOf,
+)
+from malachi_model.checker.conform.frontend.checking.turns import (
+    CallChecker,
+    CallEnd,
+    check_message_id,
+    reordered_behaviours,
+)
+from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
+from malachi_model.checker.conform.frontend.checking.violations import with_specific_clause
+from malachi_model.checker.conform.transport import messages
+from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
+from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
+from malachi_model.checker.conform.transport.reported_state import encode_state, encode_state_text
+from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
+from malachi_model.checker.model.malachi.calls.calls import Arguments
+from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, Operation
+from malachi_model.checker.model.malachi.calls.wire_values import codec_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
+
+TEXT = "shows a state that is not allowed"
+SEGMENT, KEY, SIZE = codec_of(SegmentId), codec_of(bytes | None), codec_of(int)
+BROKERS: Codec[tuple[Broker, ...]] = codec_of(tuple[Broker, ...])
+POSITION: Codec[Position] = codec_of(Position)
+
+
+def greet(channel: Channel, limits: Limits) -> Welcome:
+    """Send `hello` and return the adapter's `Welcome`. Raises ChannelError."""
+    received = channel.exchange(messages.hello_message(limits))
+    try:
+        return messages.read_welcome(received)
+    except MalformedError as error:
+        raise ChannelError("error/protocol", f"sent a wrong welcome: {error}") from None
+
+
+class AdapterSession:
+    """One run of a scenario against an adapter.
+
+    It simulates the control plane and the stores, and tracks the states in which each tested broker
+    may be.
+    """
+
+    def __init__(
+        self,
+        channel: Channel,
+        welcome: Welcome,
+        begun: Backend,
+        level: Level = "L3",
+        knowledge: OracleAnswers | None = None,
+        repairs: Repairs = NONE,
+    ) -> None:
+        self._repairs = repairs
+        self._channel = channel
+        self._welcome = welcome
+        self._level = level
+        backend = with_plane_repairs(begun, repairs) if repairs.of_plane else begun
+        self._environment = RunEnvironment(backend)
+        self._sends_views_as_logs = welcome.capabilities.view == "log"
+        self._replies_have_state = level == "L3" and welcome.capabilities.show
+        """Whether each reply includes the frontend's state, so that no snapshot is needed."""
+        self._possible_states: dict[str, tuple[PossibleState, ...]] = {}
+        """The states in which each frontend may be."""
+        self._planned: dict[str, frozenset[RangeId]] = {}
+        """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
+        self.holes: dict[str, bool] = {}
+        """For each counterexample that this run has tested, whether the frontend has its fix."""
+        self._oracle_answers = knowledge or OracleAnswers(welcome.capabilities)
+        self._oracles, self._blank, self._predict = self._oracle_answers.begin_run(())
+        self._comparison = StateComparison(welcome.capabilities)
+        self._message_id = 0
+        self._next_step: Step | None = None
+        """The step after the one that is being played."""
+        self._replies: dict[int, object] = {}
+        self._step_index = 0
+        self.calls = 0
+
+    def run(self, steps: Sequence[Step]) -> CallMismatch | None:
+        """Play steps from an empty state; return the first mismatch, or None."""
+        self._oracles, self._blank, self._predict = self._oracle_answers.begin_run(
+            storage_brokers(steps)
+        )
+        if (mismatch := self._reset()) is not None:
+            return mismatch
+        for index, step in enumerate(steps):
+            self._step_index = index
+            self._next_step = steps[index + 1] if index + 1 < len(steps) else None
+            try:
+                mismatch = self._play_step(step)
+            except (ChannelError, MalformedError) as error:
+                mismatch = channel_mismatch(error, step.op if isinstance(step, BrokerCall) else "")
+            if mismatch is not None:
+                return replace(
+                    mismatch, step=index, messages=self._message_id, replies=self._replies
+                )
+        mismatch = self._reset()
+        return None if mismatch is None else replace(mismatch, step=len(steps))
+
+    def possible_frontends(self, broker: str) -> tuple[Frontend, ...]:
+        """Return the states that a tested frontend may be in, judging by its behaviour so far."""
+        return tuple(each.front for each in self._possible_states.get(broker, ()))
+
+    def _reset(self) -> CallMismatch | None:
+        """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
+        try:
+            received = self._channel.exchange(messages.reset_message(self._next_id()))
+            self._check_message(received, "ready")
+        except (ChannelError, MalformedError) as error:
+            return replace(channel_mismatch(error), messages=self._message_id)
+        return None
+
+    def _next_id(self) -> int:
+        """Return a new message id."""
+        self._message_id += 1
+        return self._message_id
+
+    def _check_message(self, received: Message, kind: str, *names: str) -> None:
+        """Raise MalformedError unless a message answers the last one, with this type and fields."""
+        if messages.type_of(received) != kind:
+            raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
+        messages.check_fields(received, "id", *names)
+        check_message_id(received, self._message_id)
+
+    def _play_step(self, step: Step) -> CallMismatch | None:
+        """Play one step, and return its mismatch or None."""
+        match step:
+            case BrokerCall():
+                return self._play_call(step)
+            case Load():
+                return self._play_load(step)
+            case Fork():
+                return self._play_fork(step)
+            case StateCheck():
+                return self._judge_state(step.broker, "")
+            case OuterEvent():
+                self._environment.apply_event(step)
+                return None
+
+    def _play_load(self, step: Load) -> CallMismatch | None:
+        """Load a state into a frontend, and check that the frontend then reports this state."""
+        hashing = self._blank.options
+        options = replace(
+            step.front.options, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun
+        )
+        frontend = replace(step.front, options=options)
+        log = command_log(frontend.view) if self._sends_views_as_logs else None
+        message = messages.load_message(self._next_id(), step.broker, frontend, log)
+        self._check_message(self._channel.exchange(message), "ready")
+        self._possible_states[step.broker] = (PossibleState(frontend),)
+        return self._judge_state(step.broker, "load")
+
+    def _play_fork(self, step: Fork) -> CallMismatch | None:
+        """Copy a frontend under a new name, unless the source's state is unknown."""
+        if step.source in self._possible_states:
+            message = messages.fork_message(self._next_id(), step.broker, step.source)
+            self._check_message(self._channel.exchange(message), "ready")
+            self._possible_states[step.broker] = self._possible_states[step.source]
+        return None
+
+    def _play_call(self, step: BrokerCall) -> CallMismatch | None:
+        """Make and check one call, unless the frontend's state is unknown; return any mismatch."""
+        operation = self._comparison.mask_operation(OPERATIONS[step.op])
+        is_open = step.op == "open"
+        states = (
+            (self._unopened(step.broker),) if is_open else self._possible_states.get(step.broker)
+        )
+        if states is None:
+            # Shrinking may have taken the call that opens it, or nobody knows its state any more.
+            return None
+        adapter_args, reference_args = self._environment.resolve_arguments(
+            step.args, is_logged=self._sends_views_as_logs
+        )
+        checker = self._new_call_checker(
+            call_input(step, operation, reference_args), states, step.broker
+        )
+        args = encoded(operation, adapter_args)
+        message = messages.call_message(
+            self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state
+        )
+        received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
+        ended = self._finish_call(checker, received)
+        self.calls += 1
+        self._environment.world = ended.world
+        if checker.replies:
+            self._replies[self._step_index] = checker.replies[0]
+        if checker.finding is not None:
+            finding = replace(checker.finding, broker=step.broker)
+            finding = with_specific_clause(finding, states[0].front, reference_args)
+            return replace(
+                finding, suspects=suspected_bugs(finding, states[0].front, reference_args)
+            )
+        if not ended.branches:
+            # The call had invalid arguments, after which the frontend's state is unspecified.
+            self._possible_states.pop(step.broker, None)
+            return None
+        # Track the offsets that no store has confirmed, for `_unknown_end_behaviours`.
+        planned = self._planned.get(step.broker, frozenset())
+        if planned or step.op == "produce_plan":
+            before, after = states[0].front, ended.branches[0].front
+            self._planned[step.broker] = planned_ranges(
+                step.op, reference_args, before, after, planned
+            )
+        is_open_refused = is_open and ended.branches[0].front is self._blank
+        if not is_open_refused:
+            self._possible_states[step.broker] = ended.branches
+        # The requests and the reply were right, which leaves the state to check.
+        if self._replies_have_state and received["type"] == "reply":
+            state_mismatch = self._judge_reply_state(step.broker, step.op, received)
+        else:
+            state_mismatch = None if is_open_refused else self._judge_state(step.broker, step.op)
+        if state_mismatch is None:
+            self._record_holes(step.broker)
+            return None
+        return with_specific_clause(
+            state_mismatch, states[0].front, reference_args, *checker.replies
+        )
+
+    def _finish_call(self, checker: CallChecker, received: Message) -> CallEnd:
+        """Check the message that ends a call, and return the frontend's possible states.
+
+        The adapter is idle again, so it can be asked for hashes. That is needed if its page has
+        other records than the predicted one.
+        """
+        self._oracles.ask = self._ask_position_or_rank
+        try:
+            return checker.finish_call(received)
+        finally:
+            self._oracles.ask = None
+
+    def _unopened(self, broker: str) -> PossibleState:
+        """Return the state of a frontend before `open`. A restart does not change its choices."""
+        made = [each.choices for each in self._possible_states.get(broker, ())] or [frozenset()]
+        return PossibleState(self._blank, choices=frozenset.intersection(*made))
+
+    def _record_holes(self, broker: str) -> None:
+        """Record each bug as open or closed once all possible states of a frontend agree on it.
+
+        The states then stop tracking that bug. A bug that was once seen open stays open.
+        """
+        states = self._possible_states.get(broker, ())
+        if not any(each.holes for each in states):
+            return
+        agreed = frozenset.intersection(*(each.holes for each in states))
+        for name, is_closed in agreed:
+            self.holes[name] = is_closed and self.holes.get(name, True)
+        self._possible_states[broker] = tuple(
+            each._replace(holes=each.holes - agreed) for each in states
+        )
+
+    def _new_call_checker(
+        self, call: CallInput, states: tuple[PossibleState, ...], broker: str
+    ) -> CallChecker:
+        """Return an object that checks one call's messages against what the reference allows.
+
+        The adapter is first asked for the key positions and broker rankings that the reference
+        needs.
+        """
+        world, repairs = self._environment.world, self._repairs
+        self._oracles.ask = self._ask_position_or_rank
+        try:
+            behaviours: list[Behaviour] = []
+            for state in states:
+                allowed = allowed_behaviours(call, state, world, self._predict, repairs)
+                behaviours += consistent_behaviours(allowed, call, state, world, self._predict)
+            if call.operation.name == UNLEARNED.name:
+                behaviours += self._unknown_end_behaviours(call, states, broker)
+            reordered = reordered_behaviours(
+                call, tuple(state.front for state in states), behaviours, world, repairs
+            )
+        finally:
+            self._oracles.ask = None
+        return CallChecker(
+            call,
+            behaviours,
+            reordered,
+            world,
+            self._level,
+            self._next_id(),
+            self._sends_views_as_logs,
+            self._replies_have_state,
+            partial(self._expected_reply, broker),
+            repairs,
+        )
+
+    def _unknown_end_behaviours(
+        self, call: CallInput, states: tuple[PossibleState, ...], broker: str
+    ) -> list[Behaviour]:
+        """Return the extra behaviours that a frontend may show in `seed_unrecovered_range`.
+
+        If the frontend knows the range's next offset only from `produce_plan`, and no store has
+        confirmed it, the frontend may treat the range's end as unknown.
+        """
+        if call.args["range"] not in self._planned.get(broker, ()):
+            return []
+        other = call._replace(operation=UNLEARNED)
+        return [
+            self._predict(other, each.front, self._environment.world)._replace(holes=each.holes)
+            for each in states
+        ]
+
+    def _expected_reply(
+        self, broker: str, reply: Message, frontend: Frontend, world: Backend
+    ) -> ExpectedMessage | None:
+        """Return the expected reply, with any requested state; None if that cannot be predicted."""
+        if self._level == "L3" and not self._replies_have_state:
+            # A snapshot comes next, so encode the expected state while waiting.
+            return ExpectedMessage(reply, partial(encode_state_text, frontend))
+        look_ahead = partial(self._precompute_next_call, broker, frontend, world)
+        if frontend is self._blank:
+            # `open` is refused, so an earlier frontend of this name stays as it was.
+            before = self.possible_frontends(broker)
+            shown = before[0] if before else None
+        else:
+            shown = frontend
+        if shown is None or not self._replies_have_state:
+            return ExpectedMessage(reply, look_ahead)
+        return self._comparison.expected_message(reply, "state", shown, look_ahead)
+
+    def _precompute_next_call(self, broker: str, frontend: Frontend, world: Backend) -> None:
+        """Precompute the next call on the reference while the adapter is still working."""
+        step = self._next_step
+        if not isinstance(step, BrokerCall) or step.op == "open":
+            return
+        if any(isinstance(each, ViewOf) for each in step.args.values()):
+            return  # it waits for a view of the control plane
+        frontends = (frontend,) if step.broker == broker else self.possible_frontends(step.broker)
+        call = call_input(step, self._comparison.mask_operation(OPERATIONS[step.op]), step.args)
+        for each in frontends:
+            with suppress(UnaskedError):
+                self._predict(call, each, world)
+        encoded(call.operation, step.args)
+
+    def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
+        """Ask the adapter for a key's position, or for its order of brokers for a segment."""
+        if isinstance(question, SegmentId):
+            universe = self._oracles.universe
+            args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
+            ranking = BROKERS.decode(self._call_oracle("rank", args), "reply")
+            if sorted(ranking) != sorted(universe):
+                raise MalformedError("`rank` must return exactly the brokers that it was given")
+            return ranking
+        args = {"key": KEY.encode(question[0]), "size": SIZE.encode(question[1])}
+        return POSITION.decode(self._call_oracle("position", args), "reply")
+
+    def _call_oracle(self, oracle: str, args: dict[str, Term]) -> Term:
+        """Make one of the calls that reveal the adapter's hashing, and return its reply."""
+        received = self._channel.exchange(
+            messages.call_message(self._next_id(), "", oracle, args, 0)
+        )
+        self._check_message(received, "reply", "value")
+        return received["value"]
+
+    def _judge_state(self, broker: str, op: str) -> CallMismatch | None:
+        """At level L3, request a frontend's state and return a mismatch if it is wrong."""
+        frontends = self.possible_frontends(broker)
+        if self._level != "L3" or not frontends:
+            return None
+        message = messages.snapshot_message(self._next_id(), broker)
+        look_ahead = partial(
+            self._precompute_next_call, broker, frontends[0], self._environment.world
+        )
+        before: Message = {"type": "state", "id": self._message_id}
+        expected = self._comparison.expected_message(before, "value", frontends[0], look_ahead)
+        received = self._channel.exchange(message, None, lambda: expected)
+        if expected is None or received is not expected.message:
+            self._check_message(received, "state", "value")
+        return self._judge_reported_state(broker, op, frontends, received["value"])
+
+    def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
+        """Check the state in a reply, which must have one exactly if the frontend is open."""
+        frontends = self.possible_frontends(broker)
+        if ("state" in reply) != bool(frontends):
+            which = "missing" if frontends else "unknown: nothing was opened"
+            raise MalformedError(f"reply: state is {which}")
+        return (
+            self._judge_reported_state(broker, op, frontends, reply["state"]) if frontends else None
+        )
+
+    def _judge_reported_state(
+        self, broker: str, op: str, frontends: tuple[Frontend, ...], term: Term
+    ) -> CallMismatch | None:
+        """Keep the reference states that match the reported one; return a mismatch if none do."""
+        if term is encode_state(frontends[0]):
+            # The channel has returned the predicted message itself, so the state is right.
+            self._narrow_states(broker, frontends[:1])
+            return None
+        fitting, observed = self._comparison.matching_frontends(frontends, term)
+        if fitting:
+            self._narrow_states(broker, fitting)
+            return None
+        allowed = tuple(self._comparison.visible_state(frontend) for frontend in frontends)
+        places = mismatches.closest_differences(allowed, observed, "state")
+        clause = mismatches.clause_of_state(op, places[0].path, self._environment.world.mode)
+        return CallMismatch("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
+
+    def _narrow_states(self, broker: str, frontends: tuple[Frontend, ...]) -> None:
+        """Narrow the states in which the frontend `broker` may be to those in `frontends`."""
+        states = self._possible_states[broker]
+        if len(states) > 1:
+            kept = {id(frontend) for frontend in frontends}
+            self._possible_states[broker] = tuple(each for each in states if id(each.front) in kept)
+
+
+@Memoized
+def with_plane_repairs(backend: Backend, repairs: Repairs) -> Backend:
+    """Return the simulated environment with these repairs applied to its control plane."""
+    return replace(backend, repairs=repairs.of_plane)
+
+
+def call_input(step: BrokerCall, operation: Operation, args: Arguments) -> CallInput:
+    """Bundle what the reference needs to run a call: operation, arguments, faults and time."""
+    return CallInput(operation, args, step.faults, step.now)
+
+
+encoded: Memoized[dict[str, Term]] = Memoized(lambda operation, args: operation.encode(args))
+"""Encodes the arguments of a call for the wire, with caching."""
+
+
+def channel_mismatch(error: ChannelError | MalformedError, op: str = "") -> CallMismatch:
+    """Return the mismatch for an adapter that exited or sent a malformed message."""
+    outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
+    return CallMismatch(outcome, 0, "", op, str(error))
+
+
+def storage_brokers(steps: Sequence[Step]) -> tuple[Broker, ...]:
+    """Return the sorted names of the storage brokers that these steps give to frontends."""
+    found: set[Broker] = set()
+    for step in steps:
+        if isinstance(step, Load):
+            found.update(step.front.options.brokers)
+        elif isinstance(step, BrokerCall) and step.op in {"open", "set_brokers"}:
+            found.update(step.args["brokers"])
+    return tuple(sorted(found))

@@ -1,0 +1,114 @@
+"""Compares the state that an adapter reports with the states that the reference allows.
+
+An adapter may declare fields as *opaque*, which means that it cannot report them. These are
+*masked* (cleared) on both sides. For example, if the harness cannot set the frontend's clock, each
+segment's `opened_at` becomes None.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from malachi_model.checker.conform.transport import reported_state
+from malachi_model.checker.conform.transport.channel import ExpectedMessage
+from malachi_model.checker.conform.transport.messages import Capabilities, Message
+from malachi_model.checker.conform.transport.reported_state import PARTS, State, encode_state_text
+from malachi_model.checker.model.common.terms import Term, to_json_bytes
+from malachi_model.checker.model.common.wire_codecs import Memoized
+from malachi_model.checker.model.malachi.calls.operations import Operation
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.maps import Map
+
+
+class ExpectedState(ExpectedMessage):
+    """An expected message with a frontend's state: a snapshot, or a reply that includes it."""
+
+    def __init__(
+        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
+    ) -> None:
+        super().__init__({**before, name: reported_state.encode_state(frontend)}, look_ahead)
+        self._before, self._name, self._front = before, name, frontend
+
+    def line(self) -> bytes:
+        """Encode the message as a JSON line, using the cached encoding of the state."""
+        # Cut off the closing brace, and append the state as the last field.
+        before, text = to_json_bytes(self._before)[:-1], encode_state_text(self._front)
+        return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
+
+
+class StateComparison:
+    """Compares a frontend's state with the reference's, except for fields that it cannot report."""
+
+    def __init__(self, capabilities: Capabilities) -> None:
+        opaque = set(capabilities.opaque)
+        if capabilities.clock == "opaque":
+            opaque.add("opened_at")
+        self._hidden = tuple(name for name in PARTS if name in opaque)
+        self._opaque = frozenset(opaque)
+        self._reader = reported_state.StateReader(opaque)
+        self._masked_operations: Memoized[Operation] = Memoized(
+            lambda one: replace(one, settle=self._mask_reply)
+        )
+
+    def expected_message(
+        self, before: Message, name: str, frontend: Frontend, look_ahead: Callable[[], object]
+    ) -> ExpectedState | None:
+        """Return the message `before` with a frontend's expected state added as field `name`.
+
+        Return None if the adapter cannot report some part of its state.
+        """
+        return None if self._opaque else ExpectedState(before, name, frontend, look_ahead)
+
+    def matching_frontends(
+        self, frontends: Sequence[Frontend], term: Term
+    ) -> tuple[tuple[Frontend, ...], State]:
+        """Return those of `frontends` that match a reported state, and the decoded state."""
+        observed = self.decode_state(term)
+        found = tuple(
+            frontend for frontend in frontends if self.visible_state(frontend) == observed
+        )
+        return found, observed
+
+    def visible_state(self, frontend: Frontend) -> State:
+        """Return a frontend's state without the fields that the adapter cannot report."""
+        return self._mask_state(reported_state.state_of(frontend))
+
+    def mask_operation(self, operation: Operation) -> Operation:
+        """Return the operation, changed so that its reply omits what the adapter cannot report.
+
+        This affects only the reply of the call `metadata`.
+        """
+        if operation.name != "metadata" or not self._opaque:
+            return operation
+        return self._masked_operations(operation)
+
+    def _mask_reply(self, reply: object) -> object:
+        """Clear the unreportable fields of a metadata reply; leave other replies as they are."""
+        return self._mask_view(reply) if isinstance(reply, Metadata) else reply
+
+    def decode_state(self, term: Term) -> State:
+        """Decode a reported state, without the unreportable fields. Raises MalformedError."""
+        parts = self._reader.decode(term)
+        hidden = dict.fromkeys(self._hidden)
+        return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # each codec returns the type of its field
+
+    def _mask_state(self, state: State) -> State:
+        """Return a state without the fields that the adapter cannot report."""
+        if not self._opaque:
+            return state
+        hidden = dict.fromkeys(self._hidden)
+        masked = replace(state, **hidden)  # type: ignore[arg-type] # None will do, since this state is only compared
+        if "view" in self._opaque:
+            return masked
+        return replace(masked, view=self._mask_view(masked.view))
+
+    def _mask_view(self, view: Metadata) -> Metadata:
+        """Return metadata without the fields that the adapter cannot report."""
+        if "migrating" in self._opaque:
+            view = replace(view, migrating=frozenset())
+        if "opened_at" in self._opaque:
+            segments = (
+                (one, replace(segment, opened_at=None)) for one, segment in view.segments.items()
+            )
+            view = replace(view, segments=Map(segments))
+        return view

@@ -1,0 +1,477 @@
+"""Checks one call, message by message, against every behaviour that is allowed for it.
+
+An *effect* is a request that a frontend makes during a call: a command to the control plane, an
+append, a read or a policy lookup. A `Behaviour` is one allowed course of the call: its effects with
+their answers (`exchanges`), its reply, and the frontend's new state. Each message of the adapter
+rules out the behaviours that would have sent another.
+
+For example, a produce may append to range 1 and then to range 2, or the other way round. If the
+adapter begins with range 2, only the second behaviour is left. If it then replies without another
+append, none is left, and that is a mismatch.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state. For speed, the next message is predicted. If it
+arrives, the channel returns the predicted object itself, so `is` recognises it without decoding.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform.frontend.checking import mismatches
+from malachi_model.checker.conform.frontend.checking.behaviours import (
+    Behaviour,
+    CallInput,
+    PossibleState,
+    StoreRead,
+    allowed_read_results,
+    behaviours_in_other_orders,
+    is_read_allowed,
+)
+from malachi_model.checker.conform.frontend.checking.logged_views import command_log
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    CallMismatch,
+    Outcome,
+    clause_of_call,
+)
+from malachi_model.checker.conform.frontend.checking.variants import Repairs
+from malachi_model.checker.conform.transport import messages
+from malachi_model.checker.conform.transport.channel import ChannelError, ExpectedMessage
+from malachi_model.checker.conform.transport.messages import (
+    answer_message,
+    effect_message,
+    reply_message,
+)
+from malachi_model.checker.model.common.terms import MalformedError, Term, describe, text
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import Kind
+from malachi_model.checker.model.malachi.calls.environment import (
+    Answer,
+    CommandAnswer,
+    Effect,
+    Installed,
+)
+from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT, as_transmitted
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.freedoms import READS, is_documented
+from malachi_model.spec.replies import Failed, ReadReply, Refusal
+
+LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMessage | None]
+"""A function that builds the message with which the adapter should end a call.
+
+It takes the expected reply and the resulting state. It returns None if the message cannot be
+predicted.
+"""
+OVER = Failed("the run is over")
+"""The error with which every request of the adapter is answered after the first mismatch."""
+
+
+class Prediction(NamedTuple):
+    """A message that the adapter should send, and the effect or the reply that it encodes."""
+
+    message: messages.Message
+    content: object
+
+
+class CallEnd(NamedTuple):
+    """The result of a call: the frontend's remaining possible states, and the environment."""
+
+    branches: tuple[PossibleState, ...]
+    """The possible states; empty if the specification guarantees nothing for this call."""
+    world: environment.Backend
+
+
+class CallChecker:
+    """Checks the messages of one call as they arrive from the adapter.
+
+    It keeps those allowed behaviours of the call that match all messages so far.
+    """
+
+    def __init__(
+        self,
+        asked: CallInput,
+        behaviours: list[Behaviour],
+        others: Iterator[Behaviour] | None,
+        world: environment.Backend,
+        level: messages.Level,
+        number: int,
+        is_logged: bool,
+        is_shown: bool,
+        last: LastFun,
+        repairs: Repairs,
+    ) -> None:
+        self._repairs = repairs
+        self._call = asked
+        self._world = world
+        self._level = level
+        self._call_id = number
+        self._is_logged = is_logged
+        self._is_shown = is_shown
+        """Whether the reply may include a state, which the session checks."""
+        self._build_last_message = last
+        self._candidates = behaviours
+        """The allowed behaviours that match all messages so far."""
+        self._reordered = others
+        """The behaviours with another order of ranges, until they are needed as candidates."""
+        self._requests: list[Effect] = []
+        self._faults = environment.FaultSchedule(asked.faults)
+        self._prediction: Prediction | None = None
+        """The message that the adapter should send next, and its decoded content."""
+        self._accepts_any_request = False
+        """Whether the adapter's commands, appends and reads are answered without a check.
+
+        They are not checked below the conformance level L2, or where the specification allows any.
+        """
+        self._store_reads: list[StoreRead] = []
+        """The replies that stores gave to this call's reads."""
+        self._has_valid_arguments = is_documented(asked.operation.name, asked.args)
+        """Whether the arguments have their documented types; if not, any reply is allowed."""
+        self.finding: CallMismatch | None = None
+        self.replies: tuple[object, ...] = ()
+        """A tuple of the frontend's decoded reply; empty after a crash or an earlier mismatch."""
+
+    def expected_message(self) -> ExpectedMessage | None:
+        """Predict, remember and return the adapter's next message; None if it is unknown.
+
+        It is taken from the first allowed behaviour that matches the messages so far.
+        """
+        if self.finding is not None:
+            return None
+        behaviour, index = self._candidates[0], len(self._requests)
+        if index < len(behaviour.exchanges) and not self._accepts_any_request:
+            asked = behaviour.exchanges[index].effect
+            message = effect_message(
+                index + 1, self._call_id, environment.KINDS[type(asked)], asked
+            )
+            self._prediction = Prediction(message, asked)
+            return ExpectedMessage(message)
+        message = reply_message(self._call_id, self._call.operation.reply.encode(behaviour.reply))
+        last = self._build_last_message(message, behaviour.front, self._world)
+        self._prediction = None if last is None else Prediction(last.message, behaviour.reply)
+        return last
+
+    def _read_effect(self, message: messages.Message) -> tuple[Kind, Effect]:
+        """Validate an adapter's request, such as a read; return its kind and its content."""
+        if self._prediction is not None and message is self._prediction.message:
+            asked: Any = self._prediction.content
+            return environment.KINDS[type(asked)], asked
+        if messages.type_of(message) != "effect":
+            reason = f"said {messages.type_of(message)[:60]} instead of an effect"
+            raise ChannelError("error/protocol", reason)
+        try:
+            found = messages.read_effect(message)
+        except MalformedError as error:
+            raise ChannelError("error/protocol", str(error)) from None
+        if message["call"] != self._call_id:
+            reason = (
+                f"an effect of call {describe(message['call'])} came during call {self._call_id}"
+            )
+            raise ChannelError("error/protocol", reason)
+        return found
+
+    def answer_request(self, message: messages.Message) -> messages.Message:
+        """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
+        if messages.is_fetch(message):
+            return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
+        kind, asked = self._read_effect(message)
+        return answer_message(message["id"], self._check_and_answer(kind, asked))
+
+    def _check_and_answer(self, kind: Kind, effect: Effect) -> Term:
+        """Check an adapter's request, and return the answer to it, encoded for the protocol."""
+        return environment.ANSWERS[kind].encode(
+            self._with_logged_view(self._answer_to(kind, effect))
+        )
+
+    def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
+        """Check an adapter's request, drop behaviours that it rules out, and return its answer."""
+        if isinstance(effect, environment.PolicyEffect):
+            # A lookup changes nothing, so it is allowed at any time.
+            return self._world.policies.get(effect.name)
+        if self.finding is not None:
+            # The call has failed already. Errors lead the adapter to its end.
+            return CommandAnswer(OVER, "keep") if kind == "command" else OVER
+        if self._accepts_any_request or not self._accept_request(effect):
+            return self._answer_unexpected(kind, effect)
+        self._requests.append(effect)
+        fault = self._faults.next_fault(kind, effect)
+        index = len(self._requests) - 1
+        exchange = self._candidates[0].exchanges[index]
+        self._remember_read(effect, exchange.answer, fault)
+        if len(self._candidates) > 1:
+            # The adapter gets the first candidate's answer, which rules out those with another.
+            answer = exchange.answer
+            self._candidates = [
+                each for each in self._candidates if each.exchanges[index].answer == answer
+            ]
+        self._world = exchange.world
+        return exchange.answer
+
+    def _answer_unexpected(self, kind: Kind, effect: Effect) -> Answer:
+        """Answer a request that the adapter may not send now, and record a mismatch.
+
+        No mismatch is recorded below level L2, or if the specification leaves this request open.
+        """
+        if self._level in {"L0", "L1"} or self._is_optional(effect):
+            self._accepts_any_request = True
+            self._requests.append(effect)
+            fault = self._faults.next_fault(kind, effect)
+            view = self._candidates[0].front.view
+            performed = environment.perform_request(
+                self._world, effect, fault, view, self._call.now
+            )
+            self._world = performed.world
+            self._remember_read(effect, performed.answer, fault)
+            return performed.answer
+        self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
+        return self._answer_to(kind, effect)
+
+    def _is_optional(self, effect: Effect) -> bool:
+        """Return whether the adapter may send this request although the reference does not.
+
+        Extra reads of the range are allowed, and any request if the arguments have wrong types.
+        """
+        if not self._has_valid_arguments:
+            return True
+        op, args = self._call.operation.name, self._call.args
+        return isinstance(effect, environment.ReadEffect) and any(
+            is_read_allowed(each.front, op, args["range"], effect) for each in self._candidates
+        )
+
+    def _remember_read(
+        self, effect: Effect, answer: Answer, fault: environment.Injected | None
+    ) -> None:
+        """If the adapter's request is a read, remember it together with the store's reply."""
+        if isinstance(effect, environment.ReadEffect):
+            assert isinstance(answer, ReadReply)
+            self._store_reads.append(StoreRead(effect, answer, fault is None))
+
+    def _accept_request(self, effect: Effect) -> bool:
+        """Return whether the specification allows the adapter to send this request next.
+
+        If so, drop the allowed behaviours that send something else.
+        """
+        index = len(self._requests)
+        found = [each for each in self._candidates if is_request_at(each, index, effect)]
+        if not found and self._reordered is not None:
+            self._allow_other_orders()
+            found = [each for each in self._candidates if is_request_at(each, index, effect)]
+        if found:
+            self._candidates = found
+        return bool(found)
+
+    def _allow_other_orders(self) -> None:
+        """Also allow the call to handle its ranges in another order than the reference.
+
+        Only orders that match the adapter's requests so far are added.
+        """
+        if self._reordered is None:
+            return
+        seen = len(self._requests)
+        self._candidates += [
+            each
+            for each in self._reordered
+            if [behaviour.effect for behaviour in each.exchanges[:seen]] == self._requests
+        ]
+        self._reordered = None
+
+    def finish_call(self, message: messages.Message) -> CallEnd:
+        """Check the message that ends the call, and return the frontend's possible states.
+
+        If the message is not allowed, the mismatch is recorded in `finding`.
+        """
+        is_predicted = self._prediction is not None and message is self._prediction.message
+        if is_predicted and self._prediction is not None:
+            self.replies = (self._prediction.content,)
+        if not is_predicted:
+            self._check_last_message(message)
+        elif len(self._candidates) > 1:
+            self._check_reply(self._candidates[0].reply)
+        states = tuple(
+            PossibleState(state.front, state.holes, state.choices) for state in self._candidates
+        )
+        if len(states) <= 1:
+            # Mostly there is only one, and hashing a frontend takes longer than a call.
+            return CallEnd(states, self._world)
+        # Merge the candidates that end in the same state. A choice binds the frontend only if all
+        # of them have made it.
+        by_frontend: dict[Frontend, PossibleState] = {}
+        for state in states:
+            same = by_frontend.get(state.front, state)
+            holes, choices = same.holes | state.holes, same.choices & state.choices
+            by_frontend[state.front] = PossibleState(same.front, holes, choices)
+        return CallEnd(tuple(by_frontend.values()), self._world)
+
+    def _check_last_message(self, message: messages.Message) -> None:
+        """Decode and check a reply or a crash that differs from the predicted message."""
+        kind = messages.type_of(message)
+        if kind not in {"reply", "crash"}:
+            raise MalformedError(f"said {kind[:60]} instead of a reply")
+        names = ("value",) if kind == "reply" else ("kind", "message")
+        is_shown = self._is_shown and kind == "reply" and "state" in message
+        messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
+        check_message_id(message, self._call_id)
+        if self.finding is None:
+            if kind == "crash":
+                self._check_crash(message)
+            else:
+                operation = self._call.operation
+                observed = operation.reply.decode(message["value"], "reply")
+                # In one process, a codec may return the very value that it encoded last.
+                self.replies = (operation.settle(as_transmitted(observed)),)
+                self._check_reply(*self.replies)
+
+    def _check_crash(self, message: messages.Message) -> None:
+        """Record a mismatch for a crash, unless the crash is an allowed way to refuse.
+
+        Some languages raise an exception for an invalid argument instead of returning an error.
+        """
+        kind, reason = text(message["kind"], "kind"), text(message["message"], "message")
+        is_refusal = kind == "argument" and self._accept_reply(INVALID_ARGUMENT)
+        if is_refusal or self._accept_invalid_input():
+            return
+        self._record_mismatch("fail/crash", None, f"crashed ({kind[:60]}): {reason[:200]}")
+
+    def _check_reply(self, observed: object) -> None:
+        """Record a mismatch unless this reply is allowed after the call's earlier messages."""
+        if self._accept_reply(observed):
+            return
+        # The alternatives that cost more to compute are tried only now.
+        self._allow_other_orders()
+        is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
+        if is_accepted or self._accept_invalid_input():
+            return
+        if self._may_reply_now():
+            self._record_mismatch("fail/reply", observed, "answers what is not allowed")
+        else:
+            self._record_mismatch(
+                "fail/effect", observed, "replies before it has made a required request"
+            )
+
+    def _accept_reply(self, observed: object) -> bool:
+        """Return whether this reply is allowed now; if so, keep only the behaviours that match."""
+        ignores_requests = self._checks_only_reply()
+        same = (each for each in self._candidates if each.reply == observed)
+        found = [
+            each for each in same if ignores_requests or len(each.exchanges) == len(self._requests)
+        ]
+        if found:
+            self._candidates = found
+        return bool(found)
+
+    def _accept_read_reply(self, observed: object) -> bool:
+        """Return whether a read's reply fits the stores' answers; False for any other call.
+
+        If so, keep only the allowed behaviours that end in this reply.
+        """
+        if self._call.operation.name not in READS.calls:
+            return False
+        frontends = list({id(each.front): each.front for each in self._candidates}.values())
+        found = allowed_read_results(
+            self._call, frontends, self._world, self._store_reads, self._repairs
+        )
+        kept = [each for each in found if each.reply == observed]
+        if kept:
+            self._candidates = kept
+        return bool(kept)
+
+    def _accept_invalid_input(self) -> bool:
+        """Accept any reply if an argument has an undocumented type; return whether one has.
+
+        Unless the call is a query, the state of the frontend is unknown afterwards.
+        """
+        if self._has_valid_arguments:
+            return False
+        if not self._call.operation.is_query:
+            self._candidates = []
+        return True
+
+    def _checks_only_reply(self) -> bool:
+        """Return whether only the reply is checked, not the commands and reads before it."""
+        is_reader = self._call.operation.name in READS.calls
+        return self._accepts_any_request or is_reader or self._level in {"L0", "L1"}
+
+    def _may_reply_now(self) -> bool:
+        """Return whether the call may reply now, with no further command, append or read."""
+        return self._checks_only_reply() or any(
+            len(each.exchanges) == len(self._requests) for each in self._candidates
+        )
+
+    def _record_mismatch(self, outcome: Outcome, observed: object, reason: str) -> None:
+        """Record a mismatch, with the allowed messages and the rule that it breaks."""
+        self._allow_other_orders()
+        index = len(self._requests)
+        is_effect = outcome == "fail/effect"
+        predicted = (
+            predicted_message(each, index) if is_effect else each.reply for each in self._candidates
+        )
+        allowed = tuple(dict.fromkeys(predicted))
+        path = "effect" if is_effect else "reply"
+        places = () if observed is None else mismatches.closest_differences(allowed, observed, path)
+        op = self._call.operation.name
+        first = places[0].path if places else ""
+        if is_effect:
+            clause = mismatches.clause_of_effect(op, allowed[0], first)
+        else:
+            of_refusal = mismatches.clause_of_refusal(op, (*allowed[:1], observed))
+            clause = of_refusal or mismatches.clause_of_reply(op, first)
+        self.finding = CallMismatch(
+            outcome, 0, "", op, reason, clause or clause_of_call(op), observed, allowed, places
+        )
+
+    def _with_logged_view(self, value: Answer) -> Answer:
+        """Return an answer with its view replaced by a command log, if this adapter needs that."""
+        if not (
+            self._is_logged
+            and isinstance(value, CommandAnswer)
+            and isinstance(value.view, Installed)
+        ):
+            return value
+        view, world = value.view.view, self._world
+        log = world.as_log if view is world.authority else command_log(view)
+        return CommandAnswer(value.reply, Installed(log))
+
+
+def reordered_behaviours(
+    call: CallInput,
+    frontends: tuple[Frontend, ...],
+    behaviours: list[Behaviour],
+    world: environment.Backend,
+    repairs: Repairs,
+) -> Iterator[Behaviour] | None:
+    """Return the allowed behaviours of a call that handles its ranges in another order.
+
+    Return None if the order does not matter for this call. The result is usually computed lazily.
+    But a call that was refused may not have needed all key positions and broker rankings, so its
+    result is computed now, while the adapter can still be asked for them.
+    """
+    if call.operation.grouped is None:
+        return None
+    others = (
+        each
+        for frontend in frontends
+        for each in behaviours_in_other_orders(call, frontend, world, repairs)
+    )
+    is_never_refused = not any(isinstance(each.reply, Refusal) for each in behaviours)
+    may_need_hashes = call.operation.grouped.is_hashed and not is_never_refused
+    return iter(list(others)) if may_need_hashes else others
+
+
+def check_message_id(message: messages.Message, number: int) -> None:
+    """Raise MalformedError unless a message has the id `number`. True does not count as 1."""
+    if message["id"] != number or message["id"] is True:
+        reason = f"the id is {describe(message['id'])}, and that of the message was {number}"
+        raise MalformedError(reason)
+
+
+def is_request_at(behaviour: Behaviour, index: int, effect: Effect) -> bool:
+    """Return whether a behaviour sends `effect` as its request number `index` (from 0)."""
+    if index >= len(behaviour.exchanges):
+        return False
+    asked = behaviour.exchanges[index].effect
+    return asked is effect or asked == effect
+
+
+def predicted_message(behaviour: Behaviour, index: int) -> object:
+    """Return request number `index` (from 0) of a predicted call; after the last, its reply."""
+    return (
+        behaviour.exchanges[index].effect if index < len(behaviour.exchanges) else behaviour.reply
+    )

@@ -1,0 +1,238 @@
+"""Builds the variants of a call: the ways in which a frontend with repairs may execute it.
+
+A repair is a wrapper around the call, so it combines with a fix, a seeded defect, or a choice
+that the specification leaves open.
+
+A *repair* is one of our fixes for the known bugs of Malachi's protocol. A user's frontend may have
+only some repairs, and may implement them differently. For example, if the optional repairs A and B
+change a call, it may run with both, with either, or with neither.
+
+- `FETCH` updates the frontend's view (its cached metadata) from the control plane after a command.
+- `HORIZON` stops reads at the high-water mark, and `STEADY` keeps that mark from falling.
+- `AT_EDGE` opens a new segment at the end of the last sealed one.
+- `PAST_CLOSED` avoids a segment that has refused a batch.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache, partial
+from itertools import combinations, islice, product
+from typing import NamedTuple, cast
+
+from malachi_model.checker.conform.frontend.checking import forms_of_repairs as forms
+from malachi_model.checker.model.malachi.calls.calls import CALLS, Arguments
+from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
+from malachi_model.checker.model.malachi.calls.operations import ALIKE, Operation, wrap_operation
+from malachi_model.checker.model.malachi.calls.repairs import (
+    OF_PLANE,
+    PRODUCES,
+    READS,
+    REPAIRS,
+    Repair,
+)
+from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.model.malachi.calls.wire_values import as_view
+from malachi_model.reference import repairs as reference
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.vocabulary import TopicName
+
+FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
+AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
+OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
+"""The repairs that change a call of a frontend."""
+MOST = 64
+"""The maximum number of alternatives that are tried for one read or one refresh.
+
+A read may stop at different offsets, and a refresh may keep different sets of topics.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Repairs:
+    """The repairs that a tested frontend may have, and those that it must have."""
+
+    allowed: frozenset[str] = frozenset()
+    """The repairs that the frontend was seen to have. A call may follow each of them or not."""
+    demanded: frozenset[str] = frozenset()
+    """The repairs that every call must follow."""
+
+    def __bool__(self) -> bool:
+        """Return whether any repair is allowed or demanded."""
+        return bool(self.allowed or self.demanded)
+
+    @property
+    def all_names(self) -> frozenset[str]:
+        """All repairs, both allowed and demanded."""
+        return self.allowed | self.demanded
+
+    @property
+    def optional(self) -> frozenset[str]:
+        """The repairs that are allowed but not demanded: a call may follow them or not."""
+        return self.allowed - self.demanded
+
+    @property
+    def of_plane(self) -> frozenset[str]:
+        """The repairs that change how the control plane applies commands."""
+        return self.all_names & OF_PLANE
+
+    def with_optional(self, names: Collection[str]) -> "Repairs":
+        """Return a copy in which the named repairs are optional instead of required."""
+        return Repairs(self.all_names, self.demanded.difference(names))
+
+
+NONE = Repairs()
+
+
+def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
+    """Return the required repair that a failing call lacks, or None.
+
+    `passes` replays the call with another set of required repairs. The result is None if the call
+    fails even when no repair is required.
+    """
+    names = [each for each in REPAIRS if each in repairs.demanded and _changes_call(each, op)]
+    if not names or not passes(repairs.with_optional(names)):
+        return None
+    # Blame the first repair that makes the call fail when only that one is required.
+    alone = (each for each in names if not passes(repairs.with_optional({*names} - {each})))
+    return REPAIRS[next(alone, names[0])]
+
+
+def _changes_call(name: str, op: str) -> bool:
+    """Return whether the repair `name` changes the call `op`."""
+    is_sent = name == FETCH and "command" in CALLS[op].effects
+    return is_sent or ALIKE.get(op, op) in REPAIRS[name].changes
+
+
+class Variant(NamedTuple):
+    """One allowed implementation of a call with repairs, given as wrappers around the call."""
+
+    changes: tuple[Function, ...] = ()
+    """The functions that are wrapped around the call, innermost first."""
+    bring: Function | None = None
+    """The function that computes the view after a command, if the frontend fetches that view."""
+
+
+def call_variants(
+    op: str,
+    repairs: Repairs,
+    frontend: Frontend,
+    args: Arguments,
+    world: Backend,
+    reads: Iterable[ReadEffect] = (),
+) -> Iterator[Variant]:
+    """Yield the ways in which a frontend with these repairs may execute a call.
+
+    The way with all repairs comes first. `reads` are the frontend's store reads in this call.
+    """
+    topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(world.authority).topics}
+    has_several_topics = len(topics) > 1
+    repaired = _repair_combinations(op, repairs)
+    # With one topic, fetching its whole vnode is the same as fetching the topic.
+    yield from (
+        each for each in repaired if has_several_topics or each.bring is not forms.fetch_vnode
+    )
+    if op == "put_cache" and "no-replay" in repairs.all_names:
+        # A refresh may keep any of the topics in which the frontend is ahead. Try large sets first.
+        topics_to_keep = forms.maybe_newer_topics(frontend.view, as_view(args["view"]), world)
+        subsets = (
+            some
+            for n in range(len(topics_to_keep))
+            for some in combinations(topics_to_keep, len(topics_to_keep) - n)
+        )
+        yield from (_keep_topics_variant(repairs, some) for some in islice(subsets, MOST))
+    if op in READS and HORIZON in repairs.optional:
+        # The frontend's high-water mark is hidden. Try each value that it can have, and each
+        # offset at which one of its reads from a store ended.
+        range_id = args["range"]
+        low = forms.lowest_horizon(frontend, range_id)
+        high = max(frontend.offsets.get(range_id, 0), reference.horizon(frontend, range_id))
+        read_ends = (each.offset + each.max for each in reads if each.segment.range_id == range_id)
+        ends = {*range(low, min(high + 1, low + MOST)), *(each for each in read_ends if each > low)}
+        yield from (_horizon_variant(op, repairs, end - low) for end in sorted(ends))
+
+
+@cache
+def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
+    """Return the allowed implementations of a call for a frontend with these repairs.
+
+    The call may have all the repairs, all but one optional repair, or only the required ones.
+    """
+    optional = [each for each in REPAIRS if each in repairs.optional and _changes_call(each, op)]
+    if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
+        optional.remove(HORIZON)  # there it only keeps its marks
+    outermost: tuple[Function, ...] = ()
+    if HORIZON in repairs.optional and STEADY not in repairs.all_names and not CALLS[op].is_query:
+        # Without `STEADY`, the high-water mark falls when the next offset does.
+        outermost = (partial(forms.clamp_durable_ends, ALIKE.get(op, op)),)
+    # Alternative implementations are tried only if no repair is left out.
+    found = [
+        each._replace(changes=each.changes + outermost)
+        for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
+        for each in islice(_implementations(op, repairs, left_out), 1 if left_out else None)
+    ]
+    return tuple(found)
+
+
+def _implementations(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
+    """Yield the implementations of a call that has all repairs except those in `left_out`.
+
+    The reference's own comes first, then the alternatives from `forms_of_repairs.py`.
+    """
+    names = repairs.all_names.difference(left_out)
+    is_fetched = FETCH in names and _changes_call(FETCH, op)
+    bring = forms.fetch_topic if is_fetched else None
+    yield Variant(repair_wrappers(op, names), bring)
+    # An alternative has three parts: the wrappers for the other repairs (`inner`), whether a failed
+    # call keeps the fetched view (`outer`), and how much is fetched.
+    inner = [repair_wrappers(op, names - {FETCH})]
+    if op in PRODUCES and AT_EDGE in names:
+        by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
+        own = (by_range,) if PAST_CLOSED in names else (by_range, forms.ignore_refusals)
+        inner.append(own + repair_wrappers(op, names - {FETCH, AT_EDGE, PAST_CLOSED}))
+    if not is_fetched:
+        yield from map(Variant, inner[1:])
+        return
+    yield Variant(repair_wrappers(op, names), forms.fetch_vnode)
+    outer: list[tuple[Function, ...]] = [(partial(forms.keep_every_view, ALIKE.get(op, op)),)]
+    # A broker whose command function alone was repaired drops the view of a call that fails.
+    if FETCH in repairs.optional:
+        outer.append(())
+    for changes, keeping, fetch in product(inner, outer, (forms.fetch_topic, forms.fetch_vnode)):
+        yield Variant(changes + keeping, fetch)
+
+
+@cache
+def _horizon_variant(op: str, repairs: Repairs, above: int) -> Variant:
+    """Return a variant of a read that stops `above` offsets past the sealed or acknowledged end."""
+    other = partial(forms.read_to_own_horizon, above)
+    changes = repair_wrappers(op, repairs.all_names)
+    return Variant(
+        tuple(other if wrapper is reference.read_to_the_horizon else wrapper for wrapper in changes)
+    )
+
+
+@cache
+def _keep_topics_variant(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
+    """Return the variant of `put_cache` that keeps the old view of these topics."""
+    changes = repair_wrappers("put_cache", repairs.all_names)
+    return Variant((*changes, partial(forms.put_cache_keeping, topics)))
+
+
+def repair_wrappers(op: str, names: Collection[str]) -> tuple[Function, ...]:
+    """Return the wrappers that the named repairs put around the call `op`, innermost first."""
+    found = (each.changes.get(ALIKE.get(op, op)) for each in REPAIRS.values() if each.name in names)
+    changes = tuple(cast("Function", each) for each in found if each is not None)
+    if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
+        # A replay applies commands to the view, so it needs the control plane's repairs too.
+        return (partial(forms.replay_with_repairs, of_plane), *changes)
+    if op in PRODUCES and PAST_CLOSED in names:
+        return (*changes, forms.produce_on_real_view)
+    return changes
+
+
+def with_repairs(
+    operations: Mapping[str, Operation], names: Collection[str]
+) -> Mapping[str, Operation]:
+    """Return the table of operations with the named repairs applied to each."""
+    return {op: wrap_operation(each, repair_wrappers(op, names)) for op, each in operations.items()}

@@ -1,0 +1,156 @@
+"""Reports which known bugs of Malachi a frontend still has, and which repairs it must have.
+
+A *repair* is one of our fixes, and a *probe* is a short scenario that shows whether a frontend has
+it. A bug is *closed* if the frontend has all repairs for it, and *open* if it lacks one. It is *not
+visible* if the probes cannot tell, for example because the repair belongs in the stores.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
+from malachi_model.checker.conform.frontend.scenarios.probes import (
+    ProbeResults,
+    RepairProbe,
+    Seen,
+    probes,
+)
+from malachi_model.checker.model.malachi.bugs.bugs import HOLES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole
+from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
+
+Status = Literal["open", "closed", "not visible"]
+OUTSIDE: Mapping[str, str] = {
+    "fence-primary": "the coordinator",
+    "enough-fences": "the coordinator",
+    "keep-latch": "the stores",
+    "orphan-sweep": "the stores",
+    "write-back": "the stores",
+    "confirm-end": "the server",
+    "topic-versions": "the server and the control plane",
+    "numbered-removals": "the stores",
+    "wipe-first": "the server and the stores",
+}
+"""The repairs that are not in a frontend, each with the component that it changes.
+
+The conformance tests cannot observe them.
+"""
+OF_CALLERS: Mapping[str, str] = {
+    "expected-replicas": "the coordinator may name the old set itself",
+    "fixed-head": "the callers may never send that command",
+}
+"""Repairs that a frontend does not need if its callers avoid the bug.
+
+Each value says how the callers can avoid it.
+"""
+UNKNOWN: Mapping[Seen | None, str] = {
+    "neither": "{probe} matches neither the documented protocol nor {repair}",
+    "unsupported": "the adapter cannot run {probe}",
+    "unseen": "the adapter imitates the code that {repair} changes",
+    None: "the adapter broke down before {probe} was run",
+}
+
+
+class HoleVerdict(NamedTuple):
+    """Whether one bug is open, closed or not visible in the tested frontend, and why."""
+
+    hole: str
+    status: Status
+    reason: str
+
+
+def hole_verdicts(results: ProbeResults) -> tuple[HoleVerdict, ...]:
+    """Return a verdict for each bug: open, closed or not visible in the tested frontend."""
+    return tuple(_decide_hole(cause, results) for cause in HOLES)
+
+
+def _decide_hole(cause: Hole, results: ProbeResults) -> HoleVerdict:
+    """Decide whether a bug is open, closed or not visible in the tested frontend.
+
+    It is open if the frontend lacks a repair that the bug needs, and closed if the frontend was
+    seen to have them all.
+    """
+    lacking, unknown, present = [], [], []
+    for repair in in_plan_order(with_dependencies(cause.repairs)):
+        failed_probes = [
+            each for each in _probes_of(repair, cause) if results.result_of(each) != "repaired"
+        ]
+        if repair in OUTSIDE:
+            unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
+        elif not failed_probes:
+            present.append(repair)
+        elif all(results.result_of(each) != "documented" for each in failed_probes):
+            text = UNKNOWN[results.result_of(failed_probes[0])]
+            unknown.append(text.format(probe=failed_probes[0].scenario.id, repair=repair))
+        elif repair in OF_CALLERS:
+            unknown.append(OF_CALLERS[repair])
+        else:
+            lacking.append(repair)
+    own = [each for each in present if each in cause.repairs]
+    has = f"it has {', '.join(own)}" if own else ""
+    # If only a prerequisite is lacking, and some repair cannot be seen, the bug stays undecided.
+    is_elsewhere = bool(unknown) and not set(lacking) & set(cause.repairs)
+    if lacking and not is_elsewhere:
+        symptom = cause.seen_as.partition(". ")[0].removesuffix(".")
+        return HoleVerdict(cause.name, "open", f"{symptom}. It lacks {', '.join(lacking)}")
+    if unknown:
+        return HoleVerdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
+    return HoleVerdict(cause.name, "closed", "; ".join((has, *_remaining_findings(cause, results))))
+
+
+def _remaining_findings(cause: Hole, results: ProbeResults) -> Iterator[str]:
+    """Yield a note for each counterexample of a closed bug that can still occur.
+
+    Such a counterexample also needs the repair of another bug, which the frontend did not show.
+    """
+    for status in map(STATUSES.__getitem__, cause.variants):
+        lacking = [each for each in status.repairs if each not in results.repairs]
+        others = [each for each in lacking if each not in with_dependencies(cause.repairs)]
+        if status.is_reachable and others:
+            yield f"but {status.finding} also needs {', '.join(others)}"
+
+
+def _probes_of(repair: str, cause: Hole) -> list[RepairProbe]:
+    """Return a repair's probes for this bug, or all its probes if none is for the bug."""
+    every = [each for each in probes() if each.repair == repair]
+    return [each for each in every if each.hole == cause.name] or every
+
+
+def hole_lines(results: ProbeResults) -> Iterator[str]:
+    """Yield a line of totals, then a line per bug that says whether the frontend closed it.
+
+    Yield a single line if none of the scenarios that detect repairs could be played.
+    """
+    if not {"repaired", "documented", "neither"}.intersection(results.seen.values()):
+        why = "as the adapter lacks calls"
+        yield f"repairs of the protocol's known bugs: not tested, {why}"
+        return
+    every = hole_verdicts(results)
+    counts = Counter(each.status for each in every)
+    yield (
+        f"known bugs of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
+        f" {counts['not visible']} not visible from here"
+    )
+    width = max(len(each.hole) for each in every)
+    unreachable = next((each for each in HOLES if not status_of(each).is_reachable), None)
+    for cause, each in zip(HOLES, every, strict=True):
+        if cause is unreachable:
+            yield "  the callers of Malachi do not reach these:"
+        yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
+
+
+def required_repair_lines(asked: Collection[str]) -> Iterator[str]:
+    """Yield which requested repairs the run enforces, and which lie outside a frontend."""
+    if demanded := [each for each in REPAIRS if each in asked and each in OF_FRONTENDS]:
+        yield f"repairs demanded: {', '.join(demanded)}"
+    places: dict[str, list[str]] = {}
+    for name in REPAIRS:
+        if name in asked and name not in OF_FRONTENDS:
+            place = "the control plane" if name in OF_PLANE else OUTSIDE[name]
+            places.setdefault(place, []).append(name)
+    if places:
+        text = "; ".join(f"{', '.join(names)} in {place}" for place, names in places.items())
+        yield f"not demanded, as they lie outside a frontend: {text}"

@@ -1,0 +1,511 @@
+"""Summarises a run: its failures by cause, its counts, and the level it reached.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state.
+
+A *profile* is a group of calls, and reaches the lowest level that any of its scenarios does. For
+example, if one scenario of `roll` leaves a wrong state and all of `core` pass, the run's *claim* is
+`L3 core; L2 roll`.
+"""
+
+import os
+import re
+import shlex
+import string
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from glob import escape
+from pathlib import Path
+
+from malachi_model.checker.conform.frontend.checking import mismatches
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    OUTCOMES,
+    CallMismatch,
+    Outcome,
+)
+from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.runner.hashes import could_explain
+from malachi_model.checker.conform.frontend.runner.known_failures import (
+    CheckedResult,
+    Mistakes,
+    SharedDefect,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import WALK, ShrunkFailure
+from malachi_model.checker.conform.frontend.scenarios.exhaustive import Exhaustive
+from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    profiles_in_name,
+    shipped_names,
+    shipped_scenario,
+)
+from malachi_model.checker.conform.transport.messages import LEVELS
+from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.verdicts import (
+    Failed,
+    Untested,
+)
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.spec.clauses import sentence_of
+
+
+def claim_of_run(
+    shown: Iterable[tuple[str | None, Sequence[str]]],
+    seen: Collection[str],
+    *,
+    is_whole: bool = True,
+) -> str:
+    """Return the claim of a run: the conformance level that each profile passed.
+
+    The claim also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
+    that ship)`. For an interrupted run it begins with `partial`. Programs read this form in stored
+    reports; people get `claim_in_words`.
+
+    `shown` holds, for each scenario, the level that it passed and its profiles (groups). `seen`
+    holds the ids of the scenarios that were played.
+    """
+    levels = list(shown)
+    text = format_claim(levels)
+    if not is_whole:
+        return f"partial ({text} of what was played)"
+    claimed_profiles = {
+        profile for profile, level_index in profile_levels(levels).items() if level_index >= 0
+    }
+    required = {
+        name
+        for name in shipped_names()
+        if claimed_profiles.issuperset(
+            profiles_in_name(name) or shipped_scenario(name).reported_profiles
+        )
+    }
+    played = required.intersection(seen)
+    if played == required:
+        return text
+    return f"{text} (of a selection: {len(played)} of the {len(required)} scenarios that ship)"
+
+
+def format_claim(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
+    """Format the level that each profile (group of scenarios) passed, such as `L1 core`.
+
+    `shown` holds the level that each scenario passed, with the scenario's profiles.
+    """
+    reached = profile_levels(shown)
+    phrases = []
+    for level_index in range(len(LEVELS) - 1, -1, -1):
+        names = [one for one in PROFILES if reached.get(one) == level_index]
+        if names:
+            phrases.append(f"{LEVELS[level_index]} {'+'.join(names)}")
+    return "; ".join(phrases) or "nothing"
+
+
+PARTIAL = re.compile(r"partial \((.*) of what was played\)")
+SELECTION = re.compile(r"(.*) \(of a selection: (\d+) of the (\d+) scenarios that ship\)")
+REACHED = re.compile(r"(L\d) ([a-z+]+)")
+
+
+def claim_in_words(claim: str) -> str:
+    """Reword a stored claim for people: `L2 core+plan` becomes `L2 in core, plan`.
+
+    It takes a string because stored reports have only that. An unknown form is returned unchanged.
+    """
+    if found := PARTIAL.fullmatch(claim):
+        return f"unknown, as the run did not finish (until then: {claim_in_words(found[1])})"
+    if found := SELECTION.fullmatch(claim):
+        ran = f"a partial test: {found[2]} of the {found[3]} built-in scenarios ran"
+        return f"{claim_in_words(found[1])} ({ran})"
+    if claim == "nothing":
+        return "none"
+    return REACHED.sub(lambda each: f"{each[1]} in {each[2].replace('+', ', ')}", claim)
+
+
+def profile_levels(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
+    """Map each profile to the index of the highest level that all its scenarios passed, or to -1.
+
+    `shown` holds the level that each scenario passed, with the scenario's profiles.
+    """
+    reached: dict[str, int] = {}
+    for level, profiles in shown:
+        level_index = next((at for at, one in enumerate(LEVELS) if one == level), -1)
+        for profile in profiles:
+            reached[profile] = min(reached.get(profile, len(LEVELS)), level_index)
+    return reached
+
+
+PROGRAM = ("malachi-model", "conform", "run")
+
+
+@dataclass(frozen=True, slots=True)
+class Rerun:
+    """The `conform run` command line of a run, without its selection of scenarios."""
+
+    options: tuple[str, ...] = ()
+    """The options that change a scenario's result, or that say where its file is."""
+    adapter: tuple[str, ...] = ()
+    """The arguments that name the adapter, at the end of the command."""
+
+    def command_for(self, scenario: str) -> str:
+        """Return the command line that plays only this scenario."""
+        # `--only` takes patterns, and the name of a file may look like one.
+        only = ("--only", escape(scenario))
+        return shell_command((*PROGRAM, *self.options, *only, *self.adapter))
+
+
+def shell_command(words: Iterable[str]) -> str:
+    """Join words into a shell command on one line, with unprintable characters escaped."""
+    return " ".join(
+        shlex.quote(each) if each.isprintable() else quote_with_escapes(each) for each in words
+    )
+
+
+def quote_with_escapes(word: str) -> str:
+    """Quote a word that has control characters, using the shell's `$'...'` syntax."""
+    kept = frozenset(string.printable.encode()) - frozenset(b"\t\n\r\x0b\x0c\\'")
+    escapes = (chr(one) if one in kept else f"\\x{one:02x}" for one in os.fsencode(word))
+    return f"$'{''.join(escapes)}'"
+
+
+PLACES = 2
+"""The maximum number of differing fields that are printed for one failure cause."""
+CRASHES = 3
+"""The maximum number of distinct exceptions that are printed for one failure cause."""
+MENDED = "Take the entry off the list, or let --write-known write the list again."
+"""The advice to print for a known failure that no longer occurs."""
+UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
+"""The outcomes that are neither a pass nor a failure of the frontend."""
+
+
+@dataclass(frozen=True, slots=True)
+class FailingScenario:
+    """The result of one scenario in which a failure cause occurs."""
+
+    weighed: CheckedResult
+    failure: ShrunkFailure | None = None
+
+    @property
+    def id(self) -> str:
+        """The id of the scenario."""
+        return self.weighed.result.scenario.id
+
+    @property
+    def step_count(self) -> int:
+        """The number of steps of the failing run, or of the whole scenario if there is none."""
+        steps = () if self.failure is None else self.failure.steps
+        return len(steps or self.weighed.result.scenario.steps)
+
+    @property
+    def is_random(self) -> bool:
+        """Whether the scenario was generated at random."""
+        return self.id.startswith(WALK)
+
+
+@dataclass(frozen=True, slots=True)
+class FailureGroup:
+    """All failing scenarios that share one cause."""
+
+    title: str
+    """A one-sentence description of the cause."""
+    shown: tuple[FailingScenario, ...]
+    """The scenarios in which the cause occurs, the one with the fewest steps first."""
+    mistake: SharedDefect | None = None
+
+    @property
+    def first(self) -> FailingScenario:
+        """The failing scenario with the fewest steps."""
+        return self.shown[0]
+
+    @property
+    def finding(self) -> CallMismatch | None:
+        """The mismatch in the failing scenario with the fewest steps, or None."""
+        return None if self.first.failure is None else self.first.failure.finding
+
+    @property
+    def clause(self) -> str:
+        """The rule of the known mistake, else the one that most failures break, else empty."""
+        if self.mistake is not None and self.mistake.clause:
+            return self.mistake.clause
+        named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
+        return max(named, key=named.__getitem__, default="")
+
+    @property
+    def advice(self) -> str:
+        """Advice on how to fix this failure cause; empty if there is none."""
+        return "" if self.mistake is None else self.mistake.cure
+
+    @property
+    def scenario_count_text(self) -> str:
+        """The number of scenarios as a phrase, such as `7 scenarios`."""
+        return counted(len(self.shown), "scenario")
+
+    @property
+    def crash_messages(self) -> tuple[str, ...]:
+        """The frontend's first few distinct exception texts, then a count of the rest."""
+        findings = (each.failure.finding for each in self.shown if each.failure is not None)
+        texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
+        more = len(texts) - CRASHES
+        rest = [f"and {counted(more, 'other exception')}"] if more > 0 else []
+        return (*list(texts)[:CRASHES], *rest)
+
+    def lines(self, rerun: Rerun) -> Iterator[str]:
+        """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
+        finding = self.finding
+        known = self.first.weighed.known
+        if finding is None and known is not None:
+            yield f"It was known as `{known.signature}`. {MENDED}"
+        if self.clause:
+            yield f"{self.clause}: {sentence_of(self.clause)}"
+            yield self.advice or mismatches.harm_sentence(self.clause)
+        if self.first.weighed.result.note:
+            yield self.first.weighed.result.note
+        if finding is not None and not self.title.startswith(text := mismatches.summarise(finding)):
+            yield f"here: {text}"
+        yield from self.crash_messages
+        if finding is not None:
+            yield from map(mismatches.difference_in_words, finding.places[:PLACES])
+        yield f"See it again: {rerun.command_for(self.first.id)}"
+
+
+def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple[FailureGroup, ...]:
+    """Group the unexpected results by cause, the cause with the most scenarios first."""
+    by_key: dict[tuple[object, str], list[FailingScenario]] = {}
+    for result in checked:
+        if not result.is_expected and result.result.outcome not in UNDETERMINED:
+            # A result without a new failure, such as a known one that passes, is grouped by its
+            # entry in the list. A failure is grouped by its defect, or else by its cause.
+            for failure in result.unknown or (None,):
+                entry = None if result.known is None else result.known.key
+                key: object = entry
+                if failure is not None:
+                    cause = failure.finding.key
+                    key = defects.get(cause, cause)
+                complaint = "" if is_ordinary_failure(result) else result.complaint
+                by_key.setdefault((key, complaint), []).append(FailingScenario(result, failure))
+    groups = []
+    for (key, complaint), scenarios in by_key.items():
+        scenarios.sort(key=lambda one: (one.step_count, one.is_random))
+        # Keep only the shortest failure of each scenario.
+        shown = tuple({result.id: result for result in reversed(scenarios)}.values())[::-1]
+        if isinstance(key, SharedDefect):
+            title = f"{key.text} ({complaint})" if complaint else key.text
+        else:
+            title = result_title(shown[0].weighed, shown[0].failure)
+        groups.append(FailureGroup(title, shown, key if isinstance(key, SharedDefect) else None))
+    return tuple(sorted(groups, key=lambda result: -len(result.shown)))
+
+
+def is_ordinary_failure(checked: CheckedResult) -> bool:
+    """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
+    return checked.complaint in OUTCOMES and checked.result.outcome != "flaky"
+
+
+def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:
+    """Return a one-sentence title for an unexpected result."""
+    if failure is None:
+        is_known = checked.known is not None
+        return (
+            f"{checked.result.scenario.id} {checked.complaint}" if is_known else checked.complaint
+        )
+    text = mismatches.summarise(failure.finding)
+    return text if is_ordinary_failure(checked) else f"{text} ({checked.complaint})"
+
+
+@dataclass(frozen=True)
+class Summary:
+    """All results of a run, compared with the known failures."""
+
+    implementation: str
+    level: str
+    """The conformance level at which the run was checked."""
+    rerun: Rerun
+    """The command line that plays one of the scenarios again."""
+    weighed: tuple[CheckedResult, ...]
+    """The result of each played scenario, compared with the known failures."""
+    is_whole: bool = True
+    """Whether the run finished; False if it was interrupted."""
+    left_out: tuple[str, ...] = ()
+    """Scenarios that were skipped because they need Malachi's hash and the adapter has another."""
+    exhausted: tuple[Exhaustive, ...] = ()
+    """For each scope of `--exhaustive`, its scenarios and the calls that cannot be tested."""
+    unplayed: int = 0
+    """The number of scenarios not yet played when the run was interrupted."""
+    files: tuple[Path, ...] = ()
+    """The user's files that reports can cite as the run's location, in order of preference."""
+    unstarted: str = ""
+    """Why the adapter could not be started or restarted; empty if it could."""
+    unmatched: tuple[str, ...] = ()
+    """The options that match no scenario, such as `--only roll-typo`."""
+    repairs: tuple[str, ...] = ()
+    """The repairs that the user required of the frontend."""
+    probed: ProbeResults | None = None
+    """The results of the scenarios that detect repairs; None if the run reports no bugs."""
+    hashes: tuple[SharedDefect, ...] = ()
+    """The defects found if the frontend declares Erlang's `phash2` but uses another hash."""
+    listed: tuple[known_failures.KnownFailure, ...] = ()
+    """The entries of the user's list of known failures."""
+    opaque: tuple[str, ...] = ()
+    """The fields of the state that this level compares, and that the adapter cannot show."""
+    bad_endings: tuple[BadEnding, ...] = ()
+    errors: tuple[Failed | Untested, ...] = ()
+    """What else went wrong outside the scenarios, such as a malformed welcome."""
+    unmet: tuple[Untested, ...] = ()
+    """The requested profiles, random runs, scopes and files of which nothing is selected."""
+
+    @cached_property
+    def shared_defects(self) -> Mistakes:
+        """A map from failure causes to defects that explain them, found by replaying the runs."""
+        level = next(each for each in LEVELS if each == self.level)
+        findings = [failure.finding for each in self.weighed for failure in each.result.failures]
+        hashed = {
+            mismatch.key: defect
+            for defect in self.hashes
+            for mismatch in findings
+            if could_explain(defect, mismatch)
+        }
+        return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}
+
+    @cached_property
+    def causes(self) -> tuple[FailureGroup, ...]:
+        """The unexpected failures, grouped by cause. All reports begin with them."""
+        return group_by_cause(self.weighed, self.shared_defects)
+
+    @property
+    def failed(self) -> tuple[CheckedResult, ...]:
+        """The results that make the run fail."""
+        unexpected = (each for each in self.weighed if not each.is_expected)
+        return tuple(each for each in unexpected if each.result.outcome not in UNDETERMINED)
+
+    @property
+    def untested(self) -> tuple[CheckedResult, ...]:
+        """The results that are unsupported or inconclusive, and were not expected to be."""
+        unexpected = (each for each in self.weighed if not each.is_expected)
+        return tuple(each for each in unexpected if each.result.outcome in UNDETERMINED)
+
+    @property
+    def interruption(self) -> str:
+        """A phrase such as `interrupted after 66 of 91 scenarios`; empty for a complete run."""
+        if self.is_whole:
+            return ""
+        played = len(self.weighed)
+        return f"interrupted after {played:,} of {played + self.unplayed:,} scenarios"
+
+    @property
+    def stop_message(self) -> str:
+        """A phrase that says where the run was interrupted and why; empty if it finished."""
+        return ": ".join(filter(None, (self.interruption, self.unstarted)))
+
+    @property
+    def claim(self) -> str:
+        """The level that each profile (group of scenarios) passed, such as `L1 core`.
+
+        It also says if only some scenarios were played.
+        """
+        results = [each.result for each in self.weighed]
+        shown = ((each.level, each.lacks or each.scenario.reported_profiles) for each in results)
+        seen = {*self.left_out, *(each.scenario.id for each in results)}
+        return claim_of_run(shown, seen, is_whole=self.is_whole)
+
+    @property
+    def level_reached(self) -> str:
+        """The level reached in each profile, in words, with a hint if none is reached."""
+        is_unclear = self.claim == "nothing" and "pass" in self.counts
+        why = " (every scenario of a profile must pass to reach one)" if is_unclear else ""
+        return claim_in_words(self.claim) + why
+
+    @property
+    def counts(self) -> Mapping[str, int]:
+        """The number of results with each outcome that occurred, in the order of `OUTCOMES`."""
+        found = Counter(each.result.outcome for each in self.weighed)
+        return {outcome: found[outcome] for outcome in OUTCOMES if found[outcome]}
+
+    @property
+    def known_count(self) -> int:
+        """The number of failures that the list of known failures expects."""
+        return sum(each.known is not None and each.is_expected for each in self.weighed)
+
+    @property
+    def call_count(self) -> int:
+        """The total number of calls, without reruns of a scenario."""
+        return sum(each.result.calls for each in self.weighed)
+
+    @property
+    def scope_lines(self) -> tuple[str, ...]:
+        """One line for each scope of `--exhaustive`, which says how much of it was tested."""
+        ids = {each.result.scenario.id for each in self.weighed}
+        lines = []
+        for scope in self.exhausted:
+            played, total = sum(each.id in ids for each in scope.scenarios), len(scope.scenarios)
+            part = f"; only {played:,} of their {counted(total, 'scenario')} were run"
+            lines.append(scope.line() + (part if played < total else ""))
+        return tuple(lines)
+
+    @property
+    def gaps(self) -> tuple[Untested, ...]:
+        """What the user asked for, and no scenario has shown."""
+        found = [
+            Untested("the selection", f"no scenario is selected by {option}", Exit.NOTHING)
+            for option in self.unmatched
+        ]
+        for scope in self.exhausted:
+            name = f"--exhaustive {scope.scope}"
+            if scope.unsupported:
+                transitions = f"{counted(scope.unsupported, 'transition')} of {scope.scope}"
+                found.append(Untested(name, f"the adapter lacks calls for {transitions}"))
+            elif not scope.covered:
+                found.append(Untested(name, f"no transition of {scope.scope} can be run"))
+        if self.weighed and self.is_whole and not self.failed and "pass" not in self.counts:
+            found.append(Untested("the frontend", "no scenario passed"))
+        return tuple(found)
+
+
+def causes_line(summary: Summary) -> str:
+    """Return a line such as `31 failures, with 8 different causes`."""
+    failures, causes = len(summary.failed), len(summary.causes)
+    text = counted(failures, "failure")
+    if causes > 1:
+        return f"{text}, with {causes:,} different causes"
+    return f"{text}, with the same cause" if failures > 1 else text
+
+
+def escape_text(text: str) -> str:
+    """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
+    return "\n".join(map(printable, text.split("\n")))
+
+
+def counts_line(summary: Summary) -> str:
+    """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
+    text = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
+    known = f", {summary.known_count:,} known" if summary.known_count else ""
+    scenarios, calls = (
+        counted(len(summary.weighed), "scenario"),
+        counted(summary.call_count, "call"),
+    )
+    ran = sum(it.result.outcome != "unsupported" or it.result.calls > 0 for it in summary.weighed)
+    is_part = 0 < ran < len(summary.weighed)
+    played = f"{scenarios} ({ran:,} ran, making {calls})" if is_part else f"{scenarios}, {calls}"
+    return f"{played}: {text or 'none'}{known}"
+
+
+def profile_lines(summary: Summary) -> Iterator[str]:
+    """Yield a line per profile with its outcomes: `profile core: 61 of 61 pass; reaches L3`.
+
+    A scenario counts for every profile that it tests.
+    """
+    counts: dict[str, Counter[str]] = {}
+    shown = []
+    for each in summary.weighed:
+        result = each.result
+        profiles = result.lacks or result.scenario.reported_profiles
+        shown.append((result.level, profiles))
+        for profile in profiles:
+            counts.setdefault(profile, Counter())[result.outcome] += 1
+    reached = profile_levels(shown)
+    for profile in PROFILES:
+        if profile in counts:
+            found = counts[profile]
+            others = [f", {found[one]:,} {one}" for one in OUTCOMES if one != "pass" and found[one]]
+            level = f"; reaches {LEVELS[reached[profile]]}" if reached[profile] >= 0 else ""
+            passing = f"{found['pass']:,} of {found.total():,} pass"
+            yield f"profile {profile}: {passing}{''.join(others)}{level}"

@@ -1,0 +1,1 @@
+"""Plays a whole suite against an adapter, and sorts its failures. Begin with `suite_run`."""

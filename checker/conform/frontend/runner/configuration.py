@@ -1,0 +1,218 @@
+"""The setup of a conformance run: its adapter and its configuration file."""
+
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from shutil import which
+from typing import Any
+
+import click
+
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench, Connect
+from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import LEVELS, Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import (
+    connect,
+    start_over_pipes,
+    start_over_tcp,
+)
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.wording import unknown
+
+PORT = re.compile("[0-9]{1,5}")
+
+
+@dataclass(frozen=True, slots=True)
+class AdapterSpec:
+    """The adapter that the user named: a program, a network address, or the reference."""
+
+    argv: tuple[str, ...] = ()
+    address: str | None = None
+    tcp: bool = False
+    """Whether the program connects to the harness over TCP."""
+    reference: bool = False
+    folder: Path | None = None
+    """The working directory of the program; None for the current directory."""
+    repairs: tuple[str, ...] = ()
+    """The repairs that the reference runs with, if the reference itself is being tested."""
+
+    def connector(self, limits: Limits) -> Connect:
+        """Return a function that starts the adapter or connects to it. Raises CommandError.
+
+        Exactly one of a program, an address and the reference must be named.
+        """
+        ways = [bool(self.argv), self.address is not None, self.reference]
+        if sum(ways) != 1:
+            reason = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
+            raise CommandError(reason)
+        if self.reference:
+            adapter = reference_adapter(repairs=self.repairs)
+            return lambda: InProcess(adapter, limits.effects)
+        if self.address is not None:
+            return partial(connect, *parse_address(self.address), limits)
+        start = start_over_tcp if self.tcp else start_over_pipes
+        return partial(start, self.argv, limits, self.folder)
+
+    def new_bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
+        """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
+        return Bench(self.connector(limits), limits, keep_lines=keep_lines)
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The arguments that name this adapter to `conform run`."""
+        if self.reference:
+            return ("--reference",)
+        if self.address is not None:
+            return ("--connect", self.address)
+        return (*(["--tcp"] if self.tcp else []), "--", *self.argv)
+
+    @property
+    def is_installed(self) -> bool:
+        """Whether the adapter's program can be found; True if it has no program."""
+        if not self.argv:
+            return True
+        name = self.argv[0]
+        program = name if os.sep not in name else str((self.folder or Path()) / name)
+        return which(program) is not None
+
+
+def working_directory(argv: Sequence[str], folder: Path) -> Path | None:
+    """Return the directory in which to run a configured command: the configuration's `folder`.
+
+    For compatibility with older files, return None (the current directory) if the command names a
+    file that exists in the current directory but not in `folder`.
+    """
+    is_from_here = any(is_file(Path(each)) and not is_file(folder / each) for each in argv)
+    return None if is_from_here else folder
+
+
+def is_file(path: Path) -> bool:
+    """Return whether a command argument names a file; False if it is not even a valid path."""
+    try:
+        return path.is_file()
+    except OSError:
+        return False
+
+
+def parse_address(address: str) -> tuple[str, int]:
+    """Split an address such as `127.0.0.1:7000` into host and port. Raises CommandError."""
+    host, _, port = address.rpartition(":")
+    if not host or not PORT.fullmatch(port) or int(port) >= 2**16:
+        raise CommandError(f"--connect is {address!r}, and not HOST:PORT")
+    return host, int(port)
+
+
+KEYS: dict[str, tuple[str, Any]] = {
+    "program": ("argv", list),
+    "connect": ("address", str),
+    "tcp": ("tcp", bool),
+    "profiles": ("profiles", list),
+    "only": ("only", list),
+    "scenarios": ("files", list),
+    "runs": ("walks", int),
+    "walks": ("walks", int),
+    "seed": ("seed", int),
+    "exhaustive": ("scopes", list),
+    "level": ("level", str),
+    "known": ("known_path", str),
+    "events": ("events_path", str),
+    "junit": ("junit_path", str),
+    "markdown": ("markdown_path", str),
+    "sarif": ("sarif_path", str),
+    "html": ("html_path", str),
+    "transcript": ("transcript_path", str),
+    "out": ("save", str),
+    "save": ("save", str),
+    "start_ms": ("start_ms", int),
+    "turn_ms": ("turn_ms", int),
+    "effects": ("effects", int),
+}
+"""For each key of the configuration file, the option that it sets and the type of its value."""
+FORMS: dict[type, str] = {
+    list: "a list of strings",
+    str: "a string in quotes",
+    int: "an integer",
+    bool: "true or false",
+}
+"""The description of each value type, for error messages."""
+EXAMPLES = {
+    "program": '["python3", "adapter.py"]',
+    "profiles": '["core", "plan"]',
+    "only": '["core-a-topic-needs-a-name"]',
+    "scenarios": '["incident.toml"]',
+    "exhaustive": '["roll"]',
+}
+"""An example value for each setting that is a list, for error messages."""
+BOUNDS = {
+    "walks": (0, 1_000_000),
+    "start_ms": (1, 86_400_000),
+    "turn_ms": (1, 86_400_000),
+    "effects": (0, 1_000_000_000),
+}
+"""The minimum and maximum of each numeric option; no duration may exceed a day."""
+NAMES_ADAPTER = {"argv", "address", "reference"}
+PATHS = {"files", "save"} | {option for option, _ in KEYS.values() if option.endswith("_path")}
+"""Options that name files and folders."""
+
+
+def bounded_type(option: str) -> click.IntRange:
+    """Return the click type that limits a numeric option to its bounds."""
+    least, most = BOUNDS[option]
+    return click.IntRange(least, most)
+
+
+def read_configuration(path: Path) -> dict[str, Any]:
+    """Return a configuration file's options, with its paths resolved. Raises CommandError."""
+    try:
+        content = read_toml(path)
+    except UnreadableError as error:
+        raise CommandError(error.with_location(path)) from None
+    options: dict[str, Any] = {}
+    for key, given in sorted(content.items()):
+        if key not in KEYS:
+            reason = unknown("setting", key, KEYS, "malachi-model conform run --help")
+            raise CommandError(f"{path}: {reason}")
+        option, kind = KEYS[key]
+        if option in options:
+            other = next(name for name in KEYS if KEYS[name] == KEYS[key])
+            raise CommandError(f"{path}: {key} is another name for {other}: leave it out")
+        value: Any = [given] if kind is list and is_one_item(option, given) else given
+        if requirement := unmet_requirement(option, kind, value):
+            example = f", such as {EXAMPLES[key]}" if kind is list else ""
+            raise CommandError(
+                f"{path}: {key} is {given!r:.200}, and has to be {requirement}{example}"
+            )
+        if option in PATHS:
+            paths = [path.parent / each for each in (value if kind is list else [value])]
+            options[option] = tuple(paths) if kind is list else paths[0]
+        else:
+            options[option] = tuple(value) if kind is list else value
+    if "argv" in options:
+        options["folder"] = working_directory(options["argv"], path.parent)
+    return options
+
+
+def is_one_item(option: str, value: object) -> bool:
+    """Return whether a setting's value is one string that should be read as a list of one.
+
+    A command that contains a space is not read so, because it may mean several arguments.
+    """
+    return isinstance(value, str) and not (option == "argv" and " " in value)
+
+
+def unmet_requirement(option: str, kind: type, value: object) -> str:
+    """Describe what an option's value must be; return an empty string if it is valid."""
+    is_text = not isinstance(value, list) or all(isinstance(each, str) for each in value)
+    if type(value) is not kind or not is_text:
+        return FORMS[kind]
+    if option == "level" and value not in LEVELS:
+        return f"one of {', '.join(LEVELS)}"
+    if isinstance(value, int) and option in BOUNDS:
+        least, most = BOUNDS[option]
+        return "" if least <= value <= most else f"from {least} to {most}"
+    return ""

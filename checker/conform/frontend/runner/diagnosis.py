@@ -1,0 +1,167 @@
+"""Uses the shipped defective frontends to find one defect that explains several failures.
+
+A defective frontend is the reference with one seeded defect. One defect shows in many calls and
+breaks many rules. So each failing run is replayed against the defective frontends: if one sends
+the same wrong message there, it has the same defect. The module also finds the scenario that
+catches each defective frontend.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
+from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.frontend.runner import suite_run
+from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
+from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import LEVELS, Level, Limits
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+
+MOST = 40
+"""The maximum number of failure causes for which a common defect is searched.
+
+If a frontend fails in more ways, one defect is unlikely to explain them.
+"""
+
+
+Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
+"""For each failure cause, the shortest run that shows it."""
+
+
+def find_shared_defects(results: Iterable[suite_run.ScenarioResult], level: Level) -> Mistakes:
+    """Map failure causes to the known bugs of Malachi, or the seeded defects, that explain them.
+
+    A seeded defect is preferred if it also explains a cause that no known bug explains.
+    """
+    results = tuple(results)
+    bugs, seeded = find_known_bugs(results), find_seeded_defects(shortest_runs(results), level)
+    preferred_defects = {defect for key, defect in seeded.items() if key not in bugs}
+    return {
+        **seeded,
+        **{key: bug for key, bug in bugs.items() if seeded.get(key) not in preferred_defects},
+    }
+
+
+def find_known_bugs(results: Iterable[suite_run.ScenarioResult]) -> Mistakes:
+    """Map a failure cause to a known bug of Malachi, if that explains each of its failures."""
+    names: dict[CauseKey, set[str]] = {}
+    for result in results:
+        for failure in result.failures:
+            names.setdefault(failure.finding.key, set()).add(failure.finding.bug)
+    found = {}
+    for key, (name, *others) in names.items():
+        # An empty name stands for a failure that no known bug explains.
+        if name and not others:
+            text = f"{BUGS[name].title}, as in Malachi's bug {name}"
+            found[key] = SharedDefect(name, text, SYMPTOMS[name].clause)
+    return found
+
+
+def find_seeded_defects(runs: Runs, level: Level) -> Mistakes:
+    """Map failure causes to the seeded defects that reproduce two or more of them.
+
+    The defect that explains the most is chosen first. Above `MOST` causes, none is tried.
+    """
+    if not 1 < len(runs) <= MOST:
+        return {}
+    explained = {broker.name: recurring_causes(broker, runs, level) for broker in FAULTY_BROKERS}
+    found: dict[CauseKey, SharedDefect] = {}
+    for broker in sorted(FAULTY_BROKERS, key=lambda each: -len(explained[each.name])):
+        new = explained[broker.name] - found.keys()
+        if len(new) > 1:
+            found |= dict.fromkeys(new, SharedDefect(broker.name, broker.sentence))
+    return found
+
+
+def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
+    """Return the shortest run that shows each failure cause."""
+    runs: dict[CauseKey, tuple[Scenario, tuple[Step, ...]]] = {}
+    for result in results:
+        for failure in result.failures:
+            key, steps = failure.finding.key, failure.steps or result.scenario.steps
+            if key != failure.finding.own_key:
+                continue  # a replay of this run would show its own cause
+            if key not in runs or len(steps) < len(runs[key][1]):
+                runs[key] = result.scenario, steps
+    return runs
+
+
+def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
+    """Replay failing runs on a frontend with a seeded defect; return the causes that recur."""
+    adapter = broker.adapter()
+    bench = Bench(lambda: InProcess(adapter), Limits())
+    found = set()
+    for key, (scenario, steps) in runs.items():
+        if any(isinstance(step, BrokerCall) and step.op in broker.calls for step in steps):
+            finding = bench.play(scenario, steps, level).finding
+            if finding is not None and finding.key == key:
+                found.add(key)
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class CatchingScenario:
+    """The scenario that detects a frontend's seeded defect, and the conformance level it needs."""
+
+    level: Level
+    scenario: str
+    calls: int
+    """The number of calls made until the defect was detected."""
+    shrunk: int = 0
+    """The number of calls that remain after all unnecessary steps are removed."""
+
+
+def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> CatchingScenario | None:
+    """Play the scenarios on a defective frontend, and return the one that catches it best, if any.
+
+    The lowest level wins, and then the fewest calls.
+    """
+    adapter = broker.adapter()
+    bench = Bench(lambda: InProcess(adapter), Limits())
+    relevant = [each for each in scenarios if each.ops & broker.calls.keys()]
+    for level in LEVELS[1:]:
+        found = catching_scenarios(broker, bench, relevant, level)
+        first = min(found, key=lambda each: (each.calls, each.scenario), default=None)
+        if first is not None:
+            scenario = next(each for each in relevant if each.id == first.scenario)
+            return replace(first, shrunk=shrunk_call_count(broker, bench, scenario, level))
+    return None
+
+
+def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
+    """Return whether a run detects the defect of a faulty frontend.
+
+    Usually that means that the run fails. If the frontend only leaves a bug of the protocol open,
+    the run must report that bug as open.
+    """
+    if broker.hole:
+        return played.holes.get(broker.hole) is False
+    return played.finding is not None
+
+
+def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
+    """Shrink a scenario that catches a defective frontend, and return the number of calls left."""
+    if broker.hole:
+        steps = StepShrinker[Step](
+            lambda some: is_caught(broker, bench.play(scenario, some, level))
+        ).shrink(scenario.steps)
+    else:
+        finding = bench.play(scenario, scenario.steps, level).finding
+        assert finding is not None
+        steps = suite_run.shrink_scenario(bench, scenario, finding, level)
+    return sum(isinstance(step, BrokerCall) for step in steps)
+
+
+def catching_scenarios(
+    broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
+) -> Iterator[CatchingScenario]:
+    """Play the scenarios on a defective frontend, and yield each one that catches the defect."""
+    for scenario in scenarios:
+        played = bench.play(scenario, scenario.steps, level)
+        if is_caught(broker, played):
+            yield CatchingScenario(level, scenario.id, played.calls)

@@ -1,0 +1,579 @@
+"""Plays scenarios against an adapter, and finds each one's outcome and conformance level.
+
+An *adapter* is the program that connects the frontend under test to this harness. A `Bench` keeps
+it running, and a `Trial` tests one scenario on it. A scenario that fails is played again to rule
+out flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and
+a wrong state fails at L3, and still reaches L2.
+
+The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
+also the frontend's requests, and L3 also its state.
+
+A *walk* is a random scenario. A *repair* is one of our fixes for the known bugs of Malachi's
+protocol. A *probe* is a short scenario that shows whether a frontend has one. The *signature* of a
+mismatch is its outcome, call and wrong field.
+"""
+
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from typing import Any
+
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    CallMismatch,
+    CauseKey,
+    Outcome,
+)
+from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
+from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
+from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
+from malachi_model.checker.conform.frontend.scenarios.probes import (
+    ProbeResults,
+    RepairProbe,
+    Seen,
+    probes,
+    run_probes,
+)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenario
+from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
+from malachi_model.checker.conform.transport.channel import (
+    Channel,
+    ChannelError,
+    Line,
+    RecordingChannel,
+)
+from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
+from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, Program, StartError
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.support.wording import printable
+from malachi_model.reference.vnodes import View
+
+Connect = Callable[[], Channel]
+"""A function that starts an adapter or connects to one."""
+LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
+"""For each kind of failure, the lower conformance level at which the scenario is retried."""
+WALK = "walk-"
+"""The prefix of the names of random walks, the scenarios that are generated from a seed."""
+BEHIND = 20
+"""How often at most a failing random scenario is replayed to find further failures.
+
+Each replay leaves out the step that failed before.
+"""
+REASON_BYTES = 500
+"""The longest line of an adapter's standard error that is quoted in an error message."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShrunkFailure:
+    """A mismatch, and the shrunk run that reproduces it."""
+
+    finding: CallMismatch
+    steps: tuple[Step, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioResult:
+    """The result of one scenario."""
+
+    scenario: Scenario
+    outcome: Outcome
+    level: Level | None
+    """The highest level at which the scenario passes; None if it passes at no level."""
+    calls: int
+    finding: CallMismatch | None = None
+    steps: tuple[Step, ...] = ()
+    """The failing run, after shrinking."""
+    lacks: tuple[Profile, ...] = ()
+    """For an unsupported scenario, the profiles (groups of calls) that the adapter lacks."""
+    missing: tuple[str, ...] = ()
+    """The calls that the adapter lacks."""
+    note: str = ""
+    """Why the scenario is unsupported or inconclusive, or how it is flaky."""
+    complaints: bytes = b""
+    """The end of the adapter's standard error, if the adapter exited."""
+    lines: tuple[Line, ...] = ()
+    """The messages exchanged, if recording them was requested."""
+    seconds: float = field(default=0.0, compare=False)
+    """The time taken in seconds, including the runs for shrinking."""
+    behind: tuple[ShrunkFailure, ...] = ()
+    """Further failures of a random scenario, found after removing the steps that failed."""
+
+    @property
+    def failures(self) -> tuple[ShrunkFailure, ...]:
+        """All failures of the scenario, each with a different cause."""
+        first = () if self.finding is None else (ShrunkFailure(self.finding, self.steps),)
+        return (*first, *self.behind)
+
+
+@dataclass(frozen=True, slots=True)
+class PlayResult:
+    """The result of playing a list of steps once."""
+
+    finding: CallMismatch | None
+    calls: int
+    complaints: bytes = b""
+    lines: tuple[Line, ...] = ()
+    holes: Mapping[str, bool] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class Bench:
+    """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
+
+    connect: Connect
+    limits: Limits
+    keep_lines: bool = False
+    restarts: int = 0
+    fatal: set[str] = field(default_factory=set)
+    """The signatures of the failures that broke the connection in both runs of a scenario.
+
+    They are known to be reproducible, so later scenarios are not run twice to confirm them.
+    """
+    found: ProbeResults | None = None
+    """The results of the scenarios that detect the frontend's repairs; None until then."""
+    bad_endings: list[BadEnding] = field(default_factory=list)
+    """What `finish` has found, here or in the workers that played for this bench."""
+    _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
+    """The results of `cause_of_bug` so far."""
+    _channel: Channel | None = None
+    _welcome: Welcome | None = None
+    _oracle_answers: OracleAnswers | None = None
+    """The key positions and broker rankings that the running adapter has reported."""
+    _last_stderr: bytes = b""
+    """The end of the standard error of the adapter that last exited."""
+
+    def welcome(self) -> Welcome:
+        """Return the adapter's reply to `hello`, first starting the adapter if necessary.
+
+        Raises StartError if it does not answer, and ChannelError for a wrong answer.
+        """
+        return self._ensure_started()[1]
+
+    def channel(self) -> Channel:
+        """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
+        return self._ensure_started()[0]
+
+    def detect_repairs(self, level: Level) -> ProbeResults:
+        """Play the probes, only the first time, and return which repairs the frontend has.
+
+        Scenarios that are played afterwards allow these repairs.
+        """
+
+        def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
+            """Play a probe at level L1 or higher, and return its mismatch or None."""
+            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
+
+        if self.found is None:
+            self.found = run_probes(partial(why_unplayable, self.welcome()), play)
+        return self.found
+
+    def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
+        """Return the cause with which the first scenario of a known bug of Malachi fails.
+
+        Return None unless each of the bug's scenarios fails with its symptom. They are played once.
+        """
+        if (name, level) not in self._bugs:
+            causes = [self._symptom_in(each, name, level) for each in BUGS[name].scenarios]
+            self._bugs[name, level] = causes[0] if all(causes) else None
+        return self._bugs[name, level]
+
+    def _symptom_in(self, scenario_id: str, bug: str, level: Level) -> CauseKey | None:
+        """Play a shipped scenario; return the cause of its failure if the bug would explain it."""
+        scenario = shipped_scenario(scenario_id)
+        if missing_features(self.welcome(), scenario):
+            return None
+        finding = self.play(scenario, scenario.steps, level).finding
+        return finding.key if finding is not None and bug in finding.suspects else None
+
+    def repairs(self, demanded: frozenset[str]) -> Repairs:
+        """Return a `Repairs` that allows the repairs detected so far, and requires `demanded`."""
+        return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
+
+    def play(
+        self,
+        scenario: Scenario,
+        steps: tuple[Step, ...],
+        level: Level,
+        repairs: Repairs | None = None,
+    ) -> PlayResult:
+        """Play steps once; start the adapter if needed, and stop it if the connection fails."""
+        repairs = self.repairs(scenario.demanded) if repairs is None else repairs
+        try:
+            channel, welcome = self._ensure_started()
+        except ChannelError as error:
+            mismatch = CallMismatch(error.outcome, 0, "", "", str(error))
+            return PlayResult(mismatch, 0, self.stderr_tail())
+        recorder = RecordingChannel(channel) if self.keep_lines else None
+        session = AdapterSession(
+            recorder or channel, welcome, scenario.world, level, self._oracle_answers, repairs
+        )
+        finding = session.run(steps)
+        stderr = b""
+        if finding is not None and finding.outcome.startswith("error/"):
+            stderr = self._stop_adapter()
+        elif finding is not None:
+            stderr = self.stderr_tail()
+        lines = tuple(recorder.lines if recorder else ())
+        return PlayResult(finding, session.calls, stderr, lines, session.holes)
+
+    def stderr_tail(self) -> bytes:
+        """Return the end of the adapter's standard error, even if the adapter has exited."""
+        return self._last_stderr if self._channel is None else self._channel.stderr_tail()
+
+    def finish(self) -> None:
+        """Let the adapter end by itself, and keep its ending unless the exit code is 0."""
+        if isinstance(self._channel, Program):
+            ending = self._channel.finish(self.limits.exit_seconds)
+            if ending is not None:
+                self.bad_endings.append(ending)
+        self.close()
+
+    def close(self) -> None:
+        """Stop the adapter."""
+        self._stop_adapter()
+
+    def _ensure_started(self) -> tuple[Channel, Welcome]:
+        """Start the adapter unless it is running, and return its channel and its `Welcome`."""
+        if self._channel is None:
+            if self.restarts > self.limits.restarts:
+                text = f"the adapter was started {self.restarts} times, and had to be again"
+                raise StartError(text, self._last_stderr)
+            self.restarts += 1
+            try:
+                self._channel = self.connect()
+                self._welcome = greet(self._channel, self.limits)
+            except ChannelError as error:
+                # An adapter is unusable without a valid welcome.
+                stderr = self._stop_adapter()
+                if error.outcome == "error/protocol":
+                    raise
+                raise start_error(error, stderr) from None
+            except StartError:
+                self._stop_adapter()
+                raise
+            self._oracle_answers = OracleAnswers(self._welcome.capabilities)
+        assert self._welcome is not None
+        return self._channel, self._welcome
+
+    def _stop_adapter(self) -> bytes:
+        """Stop the adapter and return the end of its standard error."""
+        channel, self._channel = self._channel, None
+        if channel is None:
+            return b""
+        self._last_stderr = channel.stderr_tail()
+        channel.close()
+        return self._last_stderr
+
+
+repairs_of = cache(Repairs)
+"""Creates a `Repairs` object, and returns the same object for equal arguments.
+
+The cache of the reference's results is keyed by identity, so it needs that.
+"""
+
+
+def why_unplayable(welcome: Welcome, probe: RepairProbe) -> Seen | None:
+    """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
+    if probe.repair in welcome.capabilities.unseen:
+        return "unseen"
+    is_unfit = missing_features(welcome, probe.scenario) or needs_missing_hash(
+        welcome, probe.scenario
+    )
+    return "unsupported" if is_unfit else None
+
+
+def start_error(error: ChannelError, stderr: bytes) -> StartError:
+    """Return the error for an adapter that sent no welcome.
+
+    If the adapter exited after writing a single line, that line is included as the reason.
+    """
+    text = f"the adapter did not start: it {error}"
+    if error.outcome == "error/timeout":
+        return StartError(f"{text}; --start-ms gives it more time", stderr)
+    reason = stderr.strip()
+    if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
+        return StartError(text, stderr)
+    return StartError(f"{text} and said: {printable(reason.decode(errors='replace'))}")
+
+
+def run_scenario(
+    bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True
+) -> ScenarioResult:
+    """Play a scenario and return its result, after rerunning and optionally shrinking a failure.
+
+    Unrealistic inputs may be left out for an adapter that does not declare `defensive`. Raises
+    StartError if no adapter can be started.
+    """
+    began = time.monotonic()
+    with suppress(ChannelError):  # the trial reports it
+        if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
+            scenario = realistic_scenario(scenario)
+    result = Trial(bench, scenario, level, shrink).run()
+    return replace(result, seconds=time.monotonic() - began)
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """Tests one scenario against an adapter at a given level."""
+
+    bench: Bench
+    scenario: Scenario
+    level: Level
+    is_shrunk: bool
+    """Whether a failing run is shrunk."""
+
+    def run(self) -> ScenarioResult:
+        """Play the scenario, confirm and shrink any failure, and return the result."""
+        bench, scenario = self.bench, self.scenario
+        try:
+            lack = missing_features(bench.welcome(), scenario)
+        except ChannelError:
+            # Playing the scenario meets the same error, and reports it.
+            lack = ""
+        if lack:
+            missing = tuple(sorted(scenario.ops - bench.welcome().ops))
+            lacks = tuple(sorted({OPERATIONS[op].profile for op in missing}))
+            return ScenarioResult(
+                scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
+            )
+        first = self._play_allowing_repairs()
+        if first.finding is None and not first.calls:
+            return self._make_result(
+                first, "inconclusive", note="it makes no call of an open broker"
+            )
+        if first.finding is None:
+            return self._make_result(first, "pass", self.level)
+        if first.finding.signature in bench.fatal:
+            return self._stopped_result(first, first.finding)
+        try:
+            return self._confirm_failure(first, first.finding)
+        except StartError as error:
+            # It did start before, so this scenario's failure is still worth reporting.
+            note = f"the adapter could not be started again: {error}"
+            return self._stopped_result(first, first.finding, note)
+
+    def _play_allowing_repairs(self) -> PlayResult:
+        """Play the scenario, and play it again if its failure may be due to a repair.
+
+        At the frontend's first failure, a few short scenarios find out which repairs it has. If it
+        has any, the second run accepts their behaviour.
+        """
+        first = self._play(self.scenario.steps)
+        is_wrong = first.finding is not None and first.finding.outcome in LOWER
+        if is_wrong and self.bench.found is None and self.bench.detect_repairs(self.level).repairs:
+            return self._play(self.scenario.steps)
+        return first
+
+    def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
+        """Return the mismatch, with the rule of a repair if the lack of that explains it."""
+
+        def passes(repairs: Repairs) -> bool:
+            """Return whether the steps up to the mismatch pass with these repairs."""
+            until = steps[: finding.step + 1]
+            return self.bench.play(self.scenario, until, self.level, repairs).finding is None
+
+        repairs = self.bench.repairs(self.scenario.demanded)
+        repair = missing_repair(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        # A built-in probe tests one repair, so any failure in it counts against that repair.
+        if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
+            repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
+        return finding if repair is None else replace(finding, clause=repair.clause)
+
+    def _with_known_bug(self, finding: CallMismatch) -> CallMismatch:
+        """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
+        for name in finding.suspects:
+            if cause := self.bench.cause_of_bug(name, self.level):
+                is_walk = self.scenario.id.startswith(WALK)
+                return replace(finding, bug=name, same_as=cause if is_walk else None)
+        return finding
+
+    def _without_repeated_bugs(
+        self, further: tuple[ShrunkFailure, ...], first: CallMismatch
+    ) -> tuple[ShrunkFailure, ...]:
+        """Return the further failures of a walk, without those that repeat a known bug."""
+        kept: list[ShrunkFailure] = []
+        seen = {first.bug}
+        for each in further:
+            finding = self._with_known_bug(each.finding)
+            if not finding.bug or finding.bug not in seen:
+                kept.append(replace(each, finding=finding))
+            seen.add(finding.bug)
+        return tuple(kept)
+
+    def _play(self, steps: tuple[Step, ...]) -> PlayResult:
+        """Play steps of this scenario at this trial's level."""
+        return self.bench.play(self.scenario, steps, self.level)
+
+    def _make_result(
+        self,
+        first: PlayResult,
+        outcome: Outcome,
+        level: Level | None = None,
+        **more: Any,  # noqa: ANN401 # fields of a result
+    ) -> ScenarioResult:
+        """Build the scenario's result from its first run; `more` sets further fields of it."""
+        given = {"complaints": first.complaints, "lines": first.lines, **more}
+        return ScenarioResult(self.scenario, outcome, level, first.calls, **given)
+
+    def _stopped_result(
+        self, played: PlayResult, finding: CallMismatch, note: str = ""
+    ) -> ScenarioResult:
+        """Return the result of a run that stopped the adapter, with its steps up to there."""
+        steps = self.scenario.steps[: finding.step + 1]
+        return self._make_result(played, finding.outcome, finding=finding, steps=steps, note=note)
+
+    def _confirm_failure(self, first: PlayResult, mismatch: CallMismatch) -> ScenarioResult:
+        """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
+        again = self._play(self.scenario.steps)
+        if failure_signature(again) != failure_signature(first):
+            once, then = (failure_signature(each) or "pass" for each in (first, again))
+            note = f"once {once}, then {then}"
+            return ScenarioResult(self.scenario, "flaky", None, first.calls, mismatch, note=note)
+        if mismatch.outcome.startswith("error/"):
+            self.bench.fatal.add(mismatch.signature)
+            return self._stopped_result(first, mismatch)
+        shrunk, near = self._shrink(self.scenario.steps, mismatch)
+        replayed = self._play(shrunk)
+        further = tuple(self._further_failures(mismatch))
+        finding = replace(self._with_repair_clause(replayed.finding or mismatch, shrunk), near=near)
+        finding = self._with_known_bug(finding)
+        behind = self._without_repeated_bugs(further, finding)
+        level = self._retry_at_lower_levels(finding.outcome)
+        more = {
+            "steps": shrunk,
+            "lines": replayed.lines,
+            "complaints": replayed.complaints,
+            "behind": behind,
+        }
+        return self._make_result(first, finding.outcome, level, finding=finding, **more)
+
+    def _shrink(
+        self, steps: tuple[Step, ...], finding: CallMismatch
+    ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
+        """Shrink a failing run, if shrinking is on; return it with the failure causes seen.
+
+        A walk that shows a known bug is only cut off: the bug's own scenario is its short run.
+        """
+        if not self.is_shrunk:
+            return steps, frozenset()
+        if self._with_known_bug(finding).same_as:
+            return steps[: finding.step + 1], frozenset()
+        near: set[CauseKey] = set()
+        scenario = replace(self.scenario, steps=steps)
+        shrunk = shrink_scenario(self.bench, scenario, finding, self.level, near)
+        return shrunk, frozenset(near)
+
+    def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
+        """Replay a random scenario without its failing steps; yield up to `BEHIND` failures.
+
+        Otherwise a frontend's first defect would hide all others in most random scenarios.
+        """
+        if not self.scenario.id.startswith(WALK):
+            return
+        causes = {(first.cause, first.suspects)}
+        steps = without_failing_step(self.scenario.steps, first)
+        for _ in range(BEHIND):
+            mismatch = self._play(steps).finding
+            if mismatch is None:
+                return
+            shrunk = steps[: mismatch.step + 1]
+            if mismatch.outcome.startswith("error/"):
+                # The adapter broke down. Report that if it is reproducible, and look no further.
+                if failure_signature(self._play(steps)) == mismatch.signature:
+                    yield ShrunkFailure(mismatch, shrunk)
+                return
+            if (mismatch.cause, mismatch.suspects) in causes:
+                # The same failure again. Drop all later calls of its kind, to get past it.
+                steps = without_failing_step(steps, mismatch, is_op_left_out=True)
+                continue
+            causes.add((mismatch.cause, mismatch.suspects))
+            shrunk, near = self._shrink(shrunk, mismatch)
+            replayed = self._play(shrunk).finding
+            if replayed is None or replayed.signature != mismatch.signature:
+                return
+            yield ShrunkFailure(replace(replayed, near=near), shrunk)
+            steps = without_failing_step(steps, mismatch)
+
+    def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
+        """Replay a failed scenario at lower levels, and return the highest that passes, if any."""
+        while outcome in LOWER:
+            level = LOWER[outcome]
+            if level == "L0":
+                # The wrong reply was well-formed, which is all that L0 asks.
+                return "L0"
+            finding = self.bench.play(self.scenario, self.scenario.steps, level).finding
+            if finding is None:
+                return level
+            if finding.outcome == outcome:
+                return None
+            outcome = finding.outcome
+        return None
+
+
+def without_failing_step(
+    steps: tuple[Step, ...], mismatch: CallMismatch, *, is_op_left_out: bool = False
+) -> tuple[Step, ...]:
+    """Drop the failing step, and with `is_op_left_out` all later calls of the same function."""
+    rest = steps[mismatch.step + 1 :]
+    if is_op_left_out:
+        rest = tuple(
+            each for each in rest if not (isinstance(each, BrokerCall) and each.op == mismatch.op)
+        )
+    return (*steps[: mismatch.step], *rest)
+
+
+def failure_signature(played: PlayResult) -> str:
+    """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
+    return "" if played.finding is None else played.finding.signature
+
+
+def shrink_scenario(
+    bench: Bench,
+    scenario: Scenario,
+    finding: CallMismatch,
+    level: Level,
+    near: set[CauseKey] | None = None,
+) -> tuple[Step, ...]:
+    """Shrink a failing scenario, and return the fewest steps found that fail the same way.
+
+    If a shorter run fails in the same call and field, its failure cause is added to `near`.
+    """
+
+    def fails(steps: tuple[Step, ...]) -> bool:
+        """Return whether the steps fail as the original did; add like failures to `near`."""
+        other = bench.play(scenario, steps, level).finding
+        if other is None or other.signature != finding.signature:
+            return False
+        if near is not None:
+            near.add(other.general_key)
+        return other.key == finding.key and other.crash_kind == finding.crash_kind
+
+    return StepShrinker(fails).shrink(scenario.steps[: finding.step + 1])
+
+
+def missing_features(welcome: Welcome, scenario: Scenario) -> str:
+    """Describe what an adapter lacks for a scenario; an empty string if it lacks nothing."""
+    missing = sorted(scenario.ops - welcome.ops)
+    if missing:
+        return f"it does not have {', '.join(missing)}"
+    if scenario.broker_count > max(1, room := welcome.capabilities.brokers):
+        return f"it has room for {room} broker, and the scenario needs {scenario.broker_count}"
+    return ""
+
+
+def needs_missing_hash(welcome: Welcome, scenario: Scenario) -> bool:
+    """Return whether a scenario assigns topics to vnodes by a hash that the adapter lacks.
+
+    An adapter with its own hash is never asked for a topic's vnode, so it can only be tested with
+    one vnode.
+    """
+    given = (each.args.get("view") for each in scenario.steps if isinstance(each, BrokerCall))
+    views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))
+    has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
+    return has_routes and welcome.capabilities.position == "oracle"

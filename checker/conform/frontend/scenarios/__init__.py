@@ -1,0 +1,1 @@
+"""Reads, generates and shrinks the scenarios that are played against a frontend."""

@@ -1,0 +1,242 @@
+"""Probes: short scenarios that a frontend answers differently with and without a repair.
+
+They show which repairs a frontend has. The other scenarios then allow those repairs, and the report
+says which bugs they close.
+
+A *repair* is one of our fixes for the known bugs of Malachi's protocol. For example, the probe for
+`commit-upward` commits offset 2 and then offset 1. Only a frontend with that repair still shows 2.
+
+A probe is first played with its repair required. If that fails, it is played with the repair
+forbidden, to tell the documented behaviour from one that is simply wrong.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Literal
+
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
+from malachi_model.checker.conform.frontend.checking.steps import (
+    BrokerCall,
+    Step,
+    ViewOf,
+    outer_event,
+)
+from malachi_model.checker.conform.frontend.checking.variants import FETCH, OF_FRONTENDS, Repairs
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.model.malachi.calls.calls import Mode, plain_options
+from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Options
+from malachi_model.spec import commands, vocabulary
+from malachi_model.spec.clauses import sentence_of
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Failed, Ok
+from malachi_model.spec.vocabulary import START, Broker, Offset, RangeId, Roll, SegmentId, Sequence
+
+TOPIC = vocabulary.TopicName("t")
+ROOT, LEFT, RIGHT = (RangeId(TOPIC, Sequence(seq)) for seq in range(3))
+FIRST = SegmentId(ROOT, Sequence(0))
+B1, B2, B3 = (Broker(f"b{number}") for number in (1, 2, 3))
+RECORDS = (vocabulary.Record(b"a", b"v"),)
+
+
+@dataclass(frozen=True, slots=True)
+class RepairProbe:
+    """A scenario that shows whether a frontend has a repair."""
+
+    repair: str
+    scenario: Scenario
+    hole: str = ""
+    """The bug that this scenario tests; set only if several scenarios test the repair."""
+
+
+def _call_step(op: str, *faults: Injected, **args: object) -> BrokerCall:
+    """Return a step in which the frontend f1 makes a call."""
+    return BrokerCall("f1", op, args, faults)
+
+
+def _foreign_step(command: commands.Command) -> Step:
+    """Return a step in which another party sends a command to the control plane."""
+    return outer_event("authority_command", command=command)
+
+
+def _seal_command(segment: SegmentId, length: int) -> commands.Command:
+    """Return the command that seals a segment with this many records."""
+    return commands.SealSegment(
+        segment, vocabulary.Count(length), vocabulary.ByteSize(41 * length), vocabulary.Millis(0)
+    )
+
+
+def _register_step(replicas: tuple[Broker, ...]) -> Step:
+    """Return a step in which another party registers the first segment."""
+    return _foreign_step(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
+
+
+def _commit_step(offset: int, *faults: Injected) -> BrokerCall:
+    """Return a step that commits an offset for the group g."""
+    positions: commands.Positions = Map({ROOT: vocabulary.Cursor(0, Offset(offset))})
+    return _call_step("commit_offset", *faults, group="g", topic=TOPIC, positions=positions)
+
+
+def _move_replica_step(*faults: Injected) -> BrokerCall:
+    """Return a step that moves the first segment to another storage broker."""
+    command = commands.SetSegmentReplicas(FIRST, (B2,))
+    return _call_step("apply_heal_reply", *faults, commands=(command,))
+
+
+CREATED = _foreign_step(commands.CreateTopic(TOPIC, 2))
+OPEN = _call_step("open", **plain_options(Options((B1,), 1)), view=ViewOf())
+PRODUCE = _call_step("produce", topic=TOPIC, records=RECORDS)
+PLAN = _call_step("produce_plan", topic=TOPIC, records=RECORDS)
+CONSUME = _call_step("read_consume", range=ROOT, cursor=START, max=5)
+LISTED = _call_step("metadata")
+APPENDED = outer_event("store_append", segment=FIRST, base_offset=0, records=RECORDS)
+SEALED = (_register_step((B1, B2)), APPENDED, _foreign_step(_seal_command(FIRST, 1)))
+RECORD_SEAL = _call_step(
+    "record_seal", roll=Roll(ROOT, FIRST, B1, Offset(0)), end_offset=1, byte_size=41, sealed_at=0
+)
+
+
+def _new_vnode_step() -> BrokerCall:
+    """Return a `put_cache` call in which the topic has moved to a new, unreadable vnode."""
+    new = vocabulary.VnodeId("vnode_1")
+    view = vnodes.sharded([(vnodes.DEFAULT_VNODE, 0), (new, 2**32 - 1)])
+    return _call_step("put_cache", view=view, unreachable=(new,))
+
+
+def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> RepairProbe:
+    """Return the probe for a repair: a scenario that creates the topic, then takes `steps`."""
+    clause, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, hole)))
+    scenario = Scenario(name, new_backend(mode), (CREATED, *steps), (clause,), sentence_of(clause))
+    return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), hole)
+
+
+def _control_plane_probes() -> Iterator[RepairProbe]:
+    """Yield the scenarios that detect repairs to the control plane's command handling.
+
+    In the mode `memory` the frontend applies commands itself, so its view shows whether it has
+    these repairs.
+    """
+    again = (commands.DeleteTopic(TOPIC), commands.CreateTopic(TOPIC, 2))
+    expire = _call_step("delete_segment", segment=FIRST)
+    yield _make_probe("keep-edge", *SEALED, OPEN, expire, LISTED, mode="memory")
+    yield _make_probe(
+        "new-range-ids", OPEN, _call_step("apply_heal", commands=again), LISTED, mode="memory"
+    )
+    taken = Injected("command", 0, Ok(), view="apply")  # a broker need not apply what was refused
+    yield _make_probe(
+        "commit-upward", OPEN, _commit_step(2), _commit_step(1, taken), LISTED, mode="memory"
+    )
+    moved = _foreign_step(commands.SetSegmentReplicas(FIRST, (B3,)))
+    yield _make_probe("expected-replicas", *SEALED, OPEN, moved, _move_replica_step())
+    yield _make_probe(
+        "fixed-head", _register_step((B1,)), OPEN, _move_replica_step(taken), LISTED, mode="memory"
+    )
+
+
+def _view_probes() -> Iterator[RepairProbe]:
+    """Yield the scenarios that detect repairs to how a frontend updates its view."""
+    yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, hole="refused-command")
+    split = _foreign_step(commands.SplitRange(ROOT))
+    other = _foreign_step(commands.SplitRange(LEFT))
+    own = _call_step("split_range", range=RIGHT)
+    active = _call_step("active_range_ids", topic=TOPIC)
+    yield _make_probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
+    seeded = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
+    yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
+    older = (commands.RegisterSegment(ROOT, FIRST, (B1,), Offset(0)),)
+    yield _make_probe("no-replay", OPEN, _call_step("replay_journal", commands=older), LISTED)
+    yield _make_probe("keep-topics", OPEN, _new_vnode_step(), active)
+
+
+def _call_probes() -> Iterator[RepairProbe]:
+    """Yield the scenarios that detect repairs to single calls of a frontend."""
+    too_high = _call_step("seed_range_state", range=ROOT, next_offset=2, min_seq=1)
+    yield _make_probe("open-at-edge", *SEALED, OPEN, too_high, PLAN)
+    refused = _call_step("forget_sealed", range=ROOT, segment=FIRST, end_offset=1)
+    yield _make_probe(
+        "pass-closed", OPEN, PRODUCE, _foreign_step(_seal_command(FIRST, 1)), refused, PLAN
+    )
+    append = outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS)
+    unacknowledged = (PLAN, append)
+    yield _make_probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
+    yield _make_probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
+    retired = (*SEALED, _foreign_step(commands.SplitRange(ROOT)), OPEN)
+    pages = (_call_step("read_consume", range=each, cursor=START, max=5) for each in (LEFT, RIGHT))
+    yield _make_probe("known-ends", *retired, *pages)
+    known = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
+    yield _make_probe(
+        "any-replica", *SEALED, OPEN, known, outer_event("store_drop", segment=FIRST), CONSUME
+    )
+    lost = _move_replica_step(Injected("command", 0, Failed("timeout")))
+    yield _make_probe("listed-replicas", OPEN, PRODUCE, lost, PLAN)
+
+
+@cache
+def probes() -> tuple[RepairProbe, ...]:
+    """Return all probes, the scenarios that detect which repairs an implementation has.
+
+    Those for the control plane come first, because the others depend on their results.
+    """
+    return (*_control_plane_probes(), *_view_probes(), *_call_probes())
+
+
+Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]
+"""The result of a probe, a scenario that detects whether a frontend has a repair.
+
+It is `unseen` if the adapter only imitates the code that the repair changes.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResults:
+    """The results of the probes, the scenarios that detect which repairs a frontend has."""
+
+    seen: Mapping[str, Seen]
+    """The result of each probe by its id; missing if the adapter broke down before that probe."""
+
+    @property
+    def repairs(self) -> frozenset[str]:
+        """The repairs seen in at least one probe; `no-replay` counts only with `fetch-topic`."""
+        found = {each.repair for each in probes() if self.result_of(each) == "repaired"}
+        # A broker that replays nothing and fetches nothing just forgets its own commands.
+        return frozenset(found if FETCH in found else found - {"no-replay"})
+
+    def result_of(self, probe: RepairProbe) -> Seen | None:
+        """Return the result of a probe scenario, or None if it was not played."""
+        return self.seen.get(probe.scenario.id)
+
+    def has_repair(self, repair: str) -> bool:
+        """Return whether the frontend followed a repair in every scenario that probes for it."""
+        return all(self.result_of(each) == "repaired" for each in probes() if each.repair == repair)
+
+
+def run_probes(
+    obstacle: Callable[[RepairProbe], Seen | None],
+    play: Callable[[Scenario, Repairs], CallMismatch | None],
+) -> ProbeResults:
+    """Play the probes until the adapter breaks down, and return which repairs they found.
+
+    `obstacle` returns why a scenario cannot be played, or None. `play` returns the mismatch of a
+    run, or None.
+    """
+    seen: dict[str, Seen] = {}
+    for probe in probes():
+        name, own = probe.scenario.id, probe.scenario.demanded
+        if why := obstacle(probe):
+            seen[name] = why
+            continue
+        # Allow any other repair of a frontend, but only those of the control plane that were found,
+        # because they also change the control plane that the harness simulates.
+        others = (OF_FRONTENDS - OF_PLANE | ProbeResults(seen).repairs) - own
+        finding = play(probe.scenario, Repairs(others, own))
+        if finding is None:
+            seen[name] = "repaired"
+        elif finding.outcome.startswith("error/"):
+            break
+        else:
+            is_documented = play(probe.scenario, Repairs(others)) is None
+            seen[name] = "documented" if is_documented else "neither"
+    return ProbeResults(seen)

@@ -1,0 +1,209 @@
+"""The settings of a conformance run: the adapter, the scenarios, the limits and known failures.
+
+A *profile* is a group of calls, such as `roll`, and a *walk* is a random scenario. For example,
+`--profile roll --only 'walk-*'` selects the random scenarios that test rolling.
+"""
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
+from malachi_model.checker.conform.frontend.reports.summary import Rerun
+from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.runner.known_failures import (
+    KnownError,
+    KnownFailure,
+    read_known,
+)
+from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
+from malachi_model.checker.conform.frontend.scenarios.probes import probes
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    Scenario,
+    read_scenarios,
+    shipped_names,
+    shipped_scenario,
+)
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
+    PREFIX,
+    selected_walk,
+    selected_walk_names,
+)
+from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
+from malachi_model.checker.conform.transport.messages import Level, Limits
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.support.exits import CommandError, unknown_name
+
+WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
+FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
+"""The profiles (groups of calls) that every scenario may use, whichever are selected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConformSettings:
+    """The settings of a conformance run. Fields are named after the options of `conform run`."""
+
+    adapter: AdapterSpec
+    rerun: Rerun
+    """The `conform run` command line that plays one of the scenarios again."""
+    config: Path | None = None
+    """The configuration file from which the settings were read, or None."""
+    profiles: tuple[str, ...] = ()
+    only: tuple[str, ...] = ()
+    files: tuple[Path, ...] = ()
+    walks: int = 3
+    seed: int = 0
+    level: Level | None = None
+    known_path: Path | None = None
+    repairs: tuple[str, ...] = ()
+    start_ms: int = Limits().start_ms
+    turn_ms: int = Limits().turn_ms
+    effects: int = Limits().effects
+
+    @property
+    def limits(self) -> Limits:
+        """The time and size limits, with the user's settings applied."""
+        return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms, effects=self.effects)
+
+    @property
+    def required_repairs(self) -> frozenset[str]:
+        """The repairs that the user required and that change a frontend."""
+        return OF_FRONTENDS.intersection(self.repairs)
+
+    def available_scenarios(self) -> list[Scenario]:
+        """Return the scenarios to select from: the user's files, or else the built-in ones."""
+        profiles = profiles_named(self.profiles)
+        try:
+            scenarios = list(read_scenarios(self.files))
+        except MalformedError as error:
+            raise CommandError(str(error)) from None
+        if not self.files:
+            needs_walks = needs_random_scenarios(self.only)
+            drawn = walks(profiles, self.walks, self.seed) if needs_walks else ()
+            wanted = (name for name in shipped_names() if name_matches(name, self.only))
+            repair_probes = (
+                each.scenario for each in probes() if each.repair in self.required_repairs
+            )
+            stored = selected_walk_names() if self.walks else ()
+            selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
+            scenarios = [*repair_probes, *map(shipped_scenario, wanted), *drawn, *selected]
+        names = {scenario.id for scenario in scenarios}
+        # `--only` may name a random scenario whose seed is not among those of this run.
+        others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
+        return scenarios + [scenario for scenario in others if scenario is not None]
+
+    def unmatched_options(
+        self, available: Sequence[Scenario], selected: Sequence[Scenario]
+    ) -> tuple[str, ...]:
+        """Return each `--scenarios` that has no scenario, and each `--only` that selects none."""
+        files = [one.path for one in available if one.path is not None]
+        empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
+        unused = (
+            each for each in self.only if not any(name_matches(one.id, [each]) for one in selected)
+        )
+        return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
+
+    def select(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
+        """Return the scenarios that `--only` and `--profile` select.
+
+        Without the defensive profile, the built-in ones may be played without unrealistic inputs.
+        """
+        wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
+        wants_call_profiles = {*self.profiles} != {DEFENSIVE}
+
+        def is_in_a_profile(scenario: Scenario) -> bool:
+            """Return whether the selected profiles include this scenario."""
+            tests_wanted_profile = (
+                bool(wanted.intersection(scenario.reported_profiles))
+                or not scenario.reported_profiles
+            )
+            if (
+                wants_call_profiles
+                and tests_wanted_profile
+                and wanted | FOUNDATION >= scenario.called_profiles
+            ):
+                return True
+            # The profile `defensive` has each scenario with an unrealistic input.
+            return is_defensive and realistic_scenario(scenario) is not scenario
+
+        return [
+            scenario if is_defensive or scenario.path else replace(scenario, may_be_tamed=True)
+            for scenario in scenarios
+            if name_matches(scenario.id, self.only) and is_in_a_profile(scenario)
+        ]
+
+
+def load_known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
+    """Read the list of known failures, if a path is given. Raises CommandError."""
+    try:
+        return () if path is None else read_known(path)
+    except KnownError as error:
+        raise CommandError(str(error)) from None
+
+
+def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
+    """Return the profiles of calls among `names`, or all if there is none. Raises CommandError."""
+    names = [each for each in names if each != DEFENSIVE]
+    for name in names:
+        if name not in PROFILES:
+            raise unknown_name(
+                "profile", name, [*PROFILES, DEFENSIVE], "malachi-model conform list"
+            )
+    return tuple(one for one in PROFILES if not names or one in names)
+
+
+def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenario]) -> None:
+    """Raise CommandError if a known failure names a scenario that does not exist.
+
+    Scenarios that are generated, at random or from a scope's transitions, are exempt: not every run
+    has all of them.
+    """
+    names = {
+        *(one.id for one in scenarios),
+        *shipped_names(),
+        *(probe.scenario.id for probe in probes()),
+    }
+    for one in known:
+        for name in (one.id, *sorted(one.scenarios or ())):
+            if name not in names and not name.startswith(("walk-", "local-")):
+                raise CommandError(f"the known failures name an unknown scenario, {name!r}")
+
+
+def needs_random_scenarios(only: Sequence[str]) -> bool:
+    """Return whether the `--only` patterns need the random scenarios to be generated.
+
+    Generating them is slow. It is skipped if each pattern either cannot match a random scenario or
+    is the exact name of one.
+    """
+    return not only or any(
+        not (WALK.fullmatch(pattern) or pattern.startswith(PREFIX))
+        and may_match_prefix(pattern, "walk-")
+        for pattern in only
+    )
+
+
+def may_match_prefix(pattern: str, prefix: str) -> bool:
+    """Return whether a glob may match a name with this prefix, judging by its literal start."""
+    literal_start = re.split(r"[*?[]", pattern, maxsplit=1)[0]
+    return literal_start.startswith(prefix) or (
+        literal_start != pattern and prefix.startswith(literal_start)
+    )
+
+
+def name_matches(name: str, only: Sequence[str]) -> bool:
+    """Return whether a name matches one of the patterns; True if there are none."""
+    return not only or any(fnmatchcase(name, pattern) for pattern in only)
+
+
+def walk_named(name: str) -> Scenario | None:
+    """Return the walk with a name like `walk-core-3` or `walk-selected-3`, or else None."""
+    if name in selected_walk_names():
+        return selected_walk(name)
+    found = WALK.fullmatch(name)
+    kinds: tuple[WalkKind, ...] = (*PROFILES, "mixed")
+    kind = next((one for one in kinds if found and one == found[1]), None)
+    return walk(kind, int(found[2])) if found and kind else None

@@ -1,0 +1,265 @@
+"""Serves the reference as an adapter, which the conformance tests can call like any frontend.
+
+Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
+
+The adapter holds only frontends. When a call needs the control plane or a store, it sends that
+request (an *effect*) to the harness, which simulates both. A *view* is a frontend's cached copy of
+the control plane's metadata.
+"""
+
+import gc
+import os
+import socket
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, BinaryIO, cast
+
+from malachi_model.checker.conform.frontend.checking.variants import FETCH, with_repairs
+from malachi_model.checker.conform.transport import messages, reported_state
+from malachi_model.checker.conform.transport.channel import AnswerFun
+from malachi_model.checker.conform.transport.messages import Message
+from malachi_model.checker.conform.transport.pipes_and_sockets import HOST, PORT, TOKEN
+from malachi_model.checker.conform.transport.reported_state import options, state
+from malachi_model.checker.model.common import terms
+from malachi_model.checker.model.common.terms import MalformedError, Term, count, text
+from malachi_model.checker.model.malachi.calls import environment
+from malachi_model.checker.model.malachi.calls.calls import Kind
+from malachi_model.checker.model.malachi.calls.environment import (
+    ANSWERS,
+    Effect,
+    Performed,
+    PolicyEffect,
+)
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, Operation
+from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of_vnode
+from malachi_model.checker.model.malachi.calls.repairs import decide_command
+from malachi_model.checker.model.malachi.calls.wire_values import as_view, ring
+from malachi_model.checker.support.wording import counted
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.repairs import with_topic
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.vocabulary import Millis, PolicyName, TopicPolicy
+
+IMPLEMENTATION = "malachi-model reference"
+BROKERS = 64
+
+
+class CrashError(Exception):
+    """Raised by a deliberately defective frontend at the point where the real frontend crashes."""
+
+    def __init__(self, kind: str, message: str) -> None:
+        super().__init__(message)
+        self.kind = kind
+
+
+class HarnessEffects(environment.Environment):
+    """The control plane and stores as seen by one call: each request goes to the harness."""
+
+    def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
+        super().__init__(ELSEWHERE, (), now)
+        self._number = number
+        self._ask = ask
+        self._repairs = repairs
+        self._count = 0
+
+    def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
+        """Send one request, such as a command, to the harness; return the answer and view."""
+        received = self._send_request(kind, environment.EFFECTS[kind].encode(effect))
+        answer: Any = ANSWERS[kind].decode(received, "answer")
+        if isinstance(answer, environment.CommandAnswer) and isinstance(
+            effect, environment.CommandEffect
+        ):
+            # The harness says how the view changes: it is replaced, gets the command, or stays.
+            match answer.view:
+                case environment.Installed(told):
+                    view = as_view(told)
+                case "apply":
+                    view = self._view_after(view, effect.command)
+                case "keep":
+                    pass
+        return Performed(self.world, answer, view)
+
+    def _send_request(self, kind: str, args: Term) -> Term:
+        """Send an effect to the harness, and return the value of its answer."""
+        self._count += 1
+        asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
+        return self._ask(asked | {"args": args})["value"]
+
+    def _view_after(self, view: View, command: Command) -> View:
+        """Return the view after the control plane has answered a command.
+
+        With the repair REP-1 the command's topic is fetched; otherwise the command is applied to
+        the view.
+        """
+        topic = vnodes.topic_of(command)
+        if FETCH in self._repairs and topic is not None:
+            answer = self._send_request(messages.FETCH, {"topic": topic})
+            if (listed := messages.FETCHED.decode(answer, "answer")) is not None:
+                return with_topic(view, as_view(listed), topic)
+        return decide_command(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
+
+    def policy(self, name: PolicyName) -> TopicPolicy | None:
+        """Ask the harness for the topic policy with this name; None if there is none."""
+        answer = self.carry_out("policy", PolicyEffect(name), self.world.authority).answer
+        assert answer is None or isinstance(answer, TopicPolicy)
+        return answer
+
+
+ELSEWHERE = environment.new_backend("raft")
+"""A placeholder for the environment; the real one is simulated by the harness."""
+
+
+@dataclass(slots=True)
+class ReferenceAdapter:
+    """An adapter that holds named frontends of the reference and executes calls on them."""
+
+    operations: Mapping[str, Operation]
+    brokers: dict[str, Frontend]
+    implementation: str = IMPLEMENTATION
+    token: str = ""
+    blank: Frontend = reported_state.BLANK
+    repairs: Collection[str] = ()
+
+    def handle(self, message: Message, effect: AnswerFun) -> Message | None:
+        """Handle one message and return the reply, or None for `bye`."""
+        kind = messages.type_of(message)
+        if kind == "call":
+            return self._handle_call(message, effect)
+        if kind == "snapshot":
+            frontend = self.brokers[text(message["broker"], "broker")]
+            return {
+                "type": "state",
+                "id": message["id"],
+                "value": reported_state.encode_state(frontend),
+            }
+        if kind == "hello":
+            return self._welcome()
+        if kind == "bye":
+            return None
+        self._set_up_frontends(kind, message)
+        return {"type": "ready", "id": message["id"]}
+
+    def _set_up_frontends(self, kind: str, message: Message) -> None:
+        """Discard all frontends, load one or copy one, for a `reset`, `load` or `fork` message."""
+        match kind:
+            case "reset":
+                self.brokers.clear()
+            case "load":
+                self.brokers[text(message["broker"], "broker")] = loaded_frontend(
+                    message, self.blank.options
+                )
+            case "fork":
+                source = text(message["from"], "from")
+                self.brokers[text(message["broker"], "broker")] = self.brokers[source]
+            case _:
+                raise MalformedError(f"unknown message type {kind[:60]}")
+
+    def _handle_call(self, message: Message, effect: AnswerFun) -> Message:
+        """Execute a `call` message on a frontend, and return the reply or the crash."""
+        operation = self.operations[text(message["op"], "op")]
+        name = text(message["broker"], "broker")
+        args = operation.decode(message["args"])
+        now = Millis(count(message["now"], "now"))
+        frontend = self.blank if operation.name == "open" else self.brokers[name]
+        effects = HarnessEffects(message["id"], now, effect, self.repairs)
+        try:
+            frontend, reply = operation.run(frontend, args, effects)
+        except CrashError as error:
+            details = {"kind": error.kind, "message": str(error)}
+            return {"type": "crash", "id": message["id"], **details}
+        # A refused `open` returns the blank frontend, and opens nothing.
+        if frontend is not self.blank:
+            self.brokers[name] = frontend
+        answer = messages.reply_message(message["id"], operation.reply.encode(reply))
+        if "show" in message and name in self.brokers:
+            answer["state"] = reported_state.encode_state(self.brokers[name])
+        return answer
+
+    def _welcome(self) -> Message:
+        """Return the `welcome` message, with the calls and capabilities of this adapter."""
+        return {
+            "type": "welcome",
+            "protocol": messages.PROTOCOL,
+            "implementation": self.implementation,
+            "ops": list(self.operations),
+            "level": "L3",
+            "capabilities": {
+                "load": True,
+                "fork": True,
+                "show": True,
+                "clock": "injected",
+                "brokers": BROKERS,
+            },
+            "token": self.token,
+        }
+
+
+def loaded_frontend(message: Message, hashing: Options) -> Frontend:
+    """Build a frontend from a `load` message, with the hash functions of the options `hashing`."""
+    found: reported_state.State = state.decode(message["state"], "state")
+    given = options.decode(message["options"], "options")
+    tokens = ring.decode(message["ring"], "ring")
+    empty = vnodes.sharded((vnode, token) for token, vnode in tokens)
+    hashed = replace(given, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun)
+    return frontend_in_state(Frontend(hashed, empty), found)
+
+
+def frontend_in_state(frontend: Frontend, found: reported_state.State) -> Frontend:
+    """Return a frontend in the state `found`, with the options and the vnode ring of `frontend`."""
+    view = frontend.view
+    owners = {
+        each: metadata_of_vnode(found.view, each, view, found.view.migrating)
+        for each in view.vnodes
+    }
+    parts = {name: getattr(found, name) for name in reported_state.PARTS}
+    return replace(frontend, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
+
+
+def reference_adapter(
+    operations: Mapping[str, Operation] = OPERATIONS,
+    implementation: str = IMPLEMENTATION,
+    repairs: Collection[str] = (),
+) -> ReferenceAdapter:
+    """Return an adapter for the reference, with the given operations and repairs."""
+    if repairs:
+        operations = with_repairs(operations, repairs)
+        implementation += f" with {counted(len(repairs), 'repair')}"
+    token = os.environ.get(TOKEN, "")
+    return ReferenceAdapter(operations, {}, implementation, token, repairs=repairs)
+
+
+def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:
+    """Pass each JSON line of `incoming` to the adapter and write its reply, until `bye` or EOF."""
+
+    def send(message: Message) -> None:
+        """Write one message, and flush it."""
+        outgoing.write(terms.to_json_line(message))
+        outgoing.flush()
+
+    def ask(effect: Message) -> Message:
+        """Send an effect to the harness, and read its answer."""
+        send(effect)
+        return terms.parse_json_line(incoming.readline())
+
+    while line := incoming.readline():
+        answer = adapter.handle(terms.parse_json_line(line), ask)
+        if answer is None:
+            return
+        send(answer)
+
+
+def collect_garbage_rarely() -> None:
+    """Tune a process that only serves. Decoding views makes many objects, and no cycles."""
+    gc.set_threshold(50_000, 50, 100)
+
+
+def serve_socket(adapter: ReferenceAdapter) -> None:
+    """Connect to the address in the environment variables and serve messages over it."""
+    address = os.environ[HOST], int(os.environ[PORT])
+    with socket.create_connection(address) as connection:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with connection.makefile("rwb") as file:
+            serve(adapter, cast("BinaryIO", file), cast("BinaryIO", file))

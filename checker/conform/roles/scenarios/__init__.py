@@ -1,0 +1,1 @@
+"""The arranged races and the slow requests with which the program of a role is tested."""

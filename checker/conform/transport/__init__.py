@@ -1,0 +1,1 @@
+"""Talks to a program under test: the pipes and sockets, and the messages of an adapter."""

@@ -1,0 +1,1 @@
+"""Data that commands write. `README.md` in this folder names the command for each file."""

@@ -1,0 +1,68 @@
+"""The repairs of Malachi's bugs, in the order in which to adopt them: see `bugs.toml`."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from importlib.resources import files
+
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, STEPS
+from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedRepair:
+    """One step of the plan."""
+
+    number: int
+    name: str
+    places: Sequence[str]
+    change: str
+    cost: str
+    closes: Sequence[str]
+    """The bugs whose last repair this is."""
+    tests: Sequence[str]
+    """The findings with an ExUnit test whose last repair this is."""
+    after: Sequence[str] = ()
+    """The bugs with a local fix that this repair would make more likely."""
+
+    @property
+    def heading(self) -> str:
+        """The step as the plan names it, such as `3. keep-edge`."""
+        return f"{self.number}. {self.name}"
+
+
+def _planned_repairs() -> Iterator[PlannedRepair]:
+    """Yield the steps of the plan, each with its own cost or else that of `spec/repairs.md`."""
+    chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
+    costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
+    tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
+    for name, number in STEPS.items():
+        closes = [it.name for it in BUGS.values() if name in it.repairs[-1:]]
+        tests = [it.finding for it in tested if name in it.repairs[-1:]]
+        fields = {"cost": costs[name], **LISTED["plan"][name]}
+        yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
+
+
+PLAN: Mapping[str, PlannedRepair] = {each.name: each for each in _planned_repairs()}
+"""The steps of the plan by the name of their repair, in order."""
+AFTERWARDS: str = LISTED["afterwards"]
+"""A sentence on the repairs that Malachi does not need yet."""
+
+
+def repairs_after(steps: int) -> list[str]:
+    """Return the repairs that Malachi already has, and those of the plan's first `steps` steps."""
+    return [*ADOPTED, *list(PLAN)[:steps]]
+
+
+def planned_repairs(bug: Bug) -> list[PlannedRepair]:
+    """Return the steps of the plan that a bug needs, in their order."""
+    needed = with_dependencies(bug.repairs)
+    return [each for each in PLAN.values() if each.name in needed]
+
+
+def earlier_fixes(bug: Bug) -> list[Bug]:
+    """Return the bugs whose local fixes have to come before a bug's repairs."""
+    return [BUGS[name] for step in planned_repairs(bug) for name in step.after]

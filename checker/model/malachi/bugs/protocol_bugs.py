@@ -1,0 +1,73 @@
+"""Groups findings by the protocol bug or broken assumption behind them: `protocol_bugs.toml`."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from malachi_model.checker.model.malachi.bugs.repair_order import (
+    STEPS,
+    in_plan_order,
+    repairs_needed_by,
+)
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.spec.clauses import sentence_of
+
+Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
+
+
+@dataclass(frozen=True, slots=True)
+class Hole:
+    """One hole of the protocol, with the findings that show it."""
+
+    name: str
+    title: str
+    way: str
+    """The most likely way in which the hole is triggered in production."""
+    seen_as: str
+    likelihood: Likelihood
+    because: str
+    closed_by: str
+    """The clauses of the hole's repairs, in one paragraph."""
+    variants: Mapping[str, str]
+    """For each finding of this hole, by name, what distinguishes it from the others."""
+    repairs: tuple[str, ...] = ()
+    breaks: tuple[str, ...] = ()
+    """The invariants of harm (the promises to users) that the hole is known to break."""
+
+
+def repair_in_words(name: str) -> str:
+    """Return a description of a repair: its clause, its step, and the repairs that it needs."""
+    repair = REPAIRS[name]
+    needs = " and ".join(repairs_needed_by(name))
+    step = f", step {STEPS[name]} of the plan" if name in STEPS else ""
+    said = f"{name} ({repair.clause}{step}): {sentence_of(repair.clause)}"
+    return f"{said} Adopt it only with {needs}." if needs else said
+
+
+def _parse_hole(entry: dict[str, Any]) -> Hole:
+    repairs = in_plan_order(entry["repairs"])
+    lists = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
+    return Hole(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
+
+
+_LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "protocol_bugs.toml")
+CAUSES: tuple[Hole, ...] = tuple(map(_parse_hole, _LISTED["cause"]))
+"""All known holes of the protocol, the most important first."""
+ASSUMED: Mapping[str, str] = _LISTED["assumed"]
+"""For each finding that needs a broken assumption, the name of that assumption."""
+
+
+def hole_of(finding: str) -> Hole | None:
+    """Return the hole that causes a finding, or None if a broken assumption causes it."""
+    return next((cause for cause in CAUSES if finding in cause.variants), None)
+
+
+def holes_with_invariants(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each known hole named in `holes`, with the invariants that it breaks."""
+    return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)
+
+
+def open_holes(repairs: Collection[str]) -> list[Hole]:
+    """Return the holes that these repairs do not close."""
+    return [it for it in CAUSES if not (it.repairs and {*it.repairs} <= {*repairs})]

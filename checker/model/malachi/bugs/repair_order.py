@@ -1,0 +1,27 @@
+"""The one order in which reports list repairs: that of the plan in `bugs.toml`.
+
+`REPAIRS` has another order, in which the repairs wrap a rule. Names of scopes and stored files keep
+that one.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
+from malachi_model.checker.support.inputs import shipped_toml
+
+LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "bugs.toml")
+STEPS: Mapping[str, int] = {name: number for number, name in enumerate(LISTED["plan"], 1)}
+"""The number of each step of the plan, by the name of its repair."""
+ORDER: tuple[str, ...] = tuple(dict.fromkeys((*ADOPTED, *STEPS, *REPAIRS)))
+"""The repairs that Malachi has, then the steps of the plan, then those that it does not need."""
+
+
+def in_plan_order(repairs: Iterable[str]) -> tuple[str, ...]:
+    """Return each of these repairs once, in the order in which to adopt them."""
+    return tuple(sorted(set(repairs), key=ORDER.index))
+
+
+def repairs_needed_by(repair: str) -> tuple[str, ...]:
+    """Return the other repairs that a repair needs, in the order in which to adopt them."""
+    return in_plan_order({*with_dependencies([repair])} - {repair})

@@ -1,0 +1,113 @@
+"""Records whether each hole and finding can happen in today's Malachi: see `today.toml`.
+
+That depends on how Malachi really calls its frontend, which differs from its documentation.
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal, get_args
+
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    CAUSES,
+    Hole,
+    holes_with_invariants,
+)
+from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
+from malachi_model.checker.support.inputs import shipped_toml
+
+Verdict = Literal["reachable", "fixed", "impossible"]
+Evidence = Literal["run", "read", "modelled"]
+"""The kinds of evidence on whether a finding can happen in Malachi, the strongest first.
+
+`run` means that Malachi's modules were run, `read` that its source was read, and `modelled` that
+only a model was searched.
+"""
+EVIDENCE: Mapping[Evidence, str] = {
+    "run": "run on its modules",
+    "read": "read in its source, not run",
+    "modelled": "only modelled",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """Whether one finding can happen in today's Malachi, and how that is known.
+
+    `today.toml` explains the fields.
+    """
+
+    finding: str
+    verdict: Verdict
+    evidence: Evidence
+    note: str = ""
+    scope: str = ""
+    """The scope whose search confirms the verdict, or an empty string if there is none.
+
+    Its name has the setting `callers=today`, which models Malachi's real callers.
+    """
+    is_new: bool = False
+    lacks_caller: bool = False
+    repairs: tuple[str, ...] = ()
+    promise: str = ""
+    switch: str = ""
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether the finding can happen in today's Malachi, with its real callers."""
+        return self.verdict == "reachable"
+
+    @property
+    def is_in_code(self) -> bool:
+        """Whether Malachi's code has the flaw, even if no client can trigger it today."""
+        return self.is_reachable or self.lacks_caller
+
+    @property
+    def rank(self) -> tuple[bool, int]:
+        """The sort key: findings that can happen today come first, then stronger evidence."""
+        return not self.is_reachable, get_args(Evidence).index(self.evidence)
+
+    @property
+    def in_words(self) -> str:
+        """A sentence on whether the finding can happen in Malachi, with the evidence."""
+        said = f"{self.verdict} in Malachi ({EVIDENCE[self.evidence]})"
+        return f"{said}: {self.note}" if self.note else said
+
+
+def _parse_status(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
+    scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
+    repairs = in_plan_order(entry.get("repairs", cause.repairs))
+    return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
+
+
+_LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "today.toml")
+VERSION: str = _LISTED["version"]
+"""The newest version of Malachi at which a file was read; other files were read at older ones."""
+STATUSES: Mapping[str, Status] = {
+    finding: _parse_status(cause, finding, _LISTED["findings"][finding])
+    for cause in CAUSES
+    for finding in cause.variants
+}
+"""The status in today's Malachi of each finding that belongs to a hole, by the finding's name."""
+
+
+def status_of(hole: Hole) -> Status:
+    """Return a hole's status in today's Malachi, which is the status of one of its findings.
+
+    If some findings can happen today, the one with the strongest evidence is chosen. Otherwise the
+    one with the weakest evidence is chosen, because ruling out the hole depends on it.
+    """
+    variants = [STATUSES[each] for each in hole.variants]
+    choose = min if any(each.is_reachable for each in variants) else max
+    return choose(variants, key=lambda each: each.rank)
+
+
+ABSENT_HOLES = frozenset(each.name for each in CAUSES if not status_of(each).is_in_code)
+"""The holes of the documented protocol that today's Malachi does not have."""
+
+
+def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each named hole that Malachi's code has, with the invariants that it breaks."""
+    return tuple(
+        (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
+        for hole, breaks in holes_with_invariants(set(holes) - ABSENT_HOLES)
+    )

@@ -1,0 +1,164 @@
+"""Builds a searchable model from a script: a list of acts such as `f1 produces a0`."""
+
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule, cluster_model
+from malachi_model.checker.model.malachi.cluster.events import Happened, Traced
+from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.scripts import actors_of
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.space import Move, Option, Space, State
+from malachi_model.checker.model.malachi.cluster.state import Task
+from malachi_model.checker.model.malachi.cluster.stepping import Parts, Sent, Stepper
+from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.search.model import Guard, Model, Step
+from malachi_model.spec.answers import Answer
+
+STRICT = Tolerance()
+
+
+def scripted_model(
+    name: str, script: Script, faults: int, rules: Rules, tolerance: Tolerance = STRICT
+) -> Model:
+    """Return the model of a script, in which up to `faults` faults may happen."""
+    stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
+    space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
+    return cluster_model(name, space, space.steps, script.in_words(faults), tolerance)
+
+
+class ScriptSpace(Space):
+    """The state space of a script, whose actors (lists of acts) run concurrently.
+
+    Besides the cluster, a state holds each actor's remaining tasks and the number of faults left.
+    """
+
+    def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
+        actors = actors_of(script)
+        super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
+        self._doers: list[tuple[int, bool]] = []
+        """For each step, the index of the act list that it runs, and whether it has a fault."""
+        self.steps = tuple(self._steps(tuple(actors), faults))
+
+    def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
+        """Yield the name, rule name and guard of each step of the model.
+
+        Each actor has a step that runs its next task, and may have a second that adds a fault.
+        """
+        for place, name in enumerate(actors):
+            earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
+            self._doers.append((place, False))
+            yield f"{name} goes on", "act", Guard((name, *earlier), _is_actor_ready)
+            if faults and name.startswith("actor"):
+                self._doers.append((place, True))
+                guard = Guard((name, "faults", *earlier), _is_fault_allowed)
+                yield f"{name} meets a fault", "act with a fault", guard
+
+    def options_of(self, parts: Parts) -> Sequence[Option]:
+        """Return each unblocked actor's next task, also with a fault if one is allowed."""
+        named = dict(zip(self.names, parts, strict=False))
+        return [
+            Option(
+                step,
+                self.stepper.intern_work(parts[actor][0], is_faulty=is_faulty),
+                partial(_remaining_work, parts, actor, is_faulty),
+            )
+            for step, (actor, is_faulty) in enumerate(self._doers)
+            for guard in [self.steps[step][2]]
+            if guard.holds(*map(named.get, guard.reads))
+        ]
+
+
+def _is_actor_ready(own: tuple[Task, ...], *earlier: tuple[Task, ...]) -> bool:
+    """Return whether an actor has tasks left, and the actors that it waits for have none."""
+    return bool(own) and not any(earlier)
+
+
+def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) -> bool:
+    """Return whether a fault is left in the budget, and the actor is ready for its next task."""
+    return left > 0 and _is_actor_ready(own, *earlier)
+
+
+def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
+    """Return the pending tasks and fault budget after `actor` runs the first task of its list.
+
+    The messages that the step sent go to the front of that list. Messages that nobody waits for go
+    to its end.
+    """
+    after: list[Any] = [
+        sent.mark_stale(each) if isinstance(each, tuple) else each for each in parts
+    ]
+    after[actor] = sent.following + after[actor][1:] + sent.late
+    if is_faulty:
+        after[-1] -= 1
+    return tuple(after)
+
+
+def _find_move_by_label(
+    step: Step, before: Mapping[str, Hashable], label: str
+) -> tuple[Space, State, Move]:
+    """Return a step's state space, the state `before` in it, and its move with the given label."""
+    assert isinstance(step.rule, JudgedRule), "it is a step of the cluster"
+    space, values = step.rule.space, [before[each] for each in step.reads]
+    move = next(
+        each.move for each in step.rule.outcomes_from(values) if each.outcome.label == label
+    )
+    return space, space.state_of(values), move
+
+
+def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterator[Answer]:
+    """Yield the answers that clients get in the step's outcome that has the given label."""
+    space, state, move = _find_move_by_label(step, before, label)
+    stepper, (_, node, notes) = space.stepper, state
+    for task, fault_at in space.tasks_of_move(state, move):
+        work = stepper.intern_work(task, is_faulty=fault_at is not None)
+        node, done = stepper.run_task(node, work)[(fault_at or 1) - 1]
+        yield from stepper.answers(notes, done)
+        notes, _ = stepper.judge_facts(notes, done.told)
+
+
+def tasks_in(
+    step: Step, before: Mapping[str, Hashable], label: str
+) -> Iterator[tuple[Stepper, Parts, Task, int | None]]:
+    """Yield each task of the step's outcome that has the given label.
+
+    With a task come its stepper, the state in which it begins, and the point of its fault, if any.
+    """
+    space, state, move = _find_move_by_label(step, before, label)
+    stepper, node = space.stepper, state[1]
+    for task, fault_at in space.tasks_of_move(state, move):
+        yield stepper, stepper.decode_state(node), task, fault_at
+        node = stepper.run_task(node, stepper.intern_work(task))[0][0]
+
+
+def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
+    """Return the events of the step's outcome that has the given label."""
+    return [
+        event
+        for stepper, parts, task, fault_at in tasks_in(step, before, label)
+        for event in Traced(stepper.setup, stepper.rules, parts).events_of_task(task, fault_at)
+    ]
+
+
+def unreachable_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
+    """Find the script lines that ask for a fault (`..., but FAULT`) which can never happen.
+
+    Returns the parsed `Task` of each such line, with the faults that could happen there instead.
+    """
+    space = ScriptSpace(script, faults, Stepper(script.setup, rules))
+    unmet = {task: set[str]() for each in actors_of(script).values() for task in each if task.fault}
+    stack, seen = [space.first], {space.first}
+    while stack and unmet:
+        for _, after, _, option, done in space.moves(stack.pop()):
+            if option is not None and done is not None and option.work.task in unmet:
+                if done.scripted:
+                    unmet[option.work.task].update(done.possible)
+                else:
+                    del unmet[option.work.task]
+            if after not in seen:
+                seen.add(after)
+                stack.append(after)
+    return unmet

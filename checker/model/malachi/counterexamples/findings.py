@@ -1,0 +1,285 @@
+"""The findings: runs in which the documented protocol fails, or guarantees less than it seems.
+
+In each finding the unchanged reference breaks an invariant in some scope, and the shortest trace is
+recorded. If a finding no longer occurs, the reference or the scope has changed. All are listed in
+`findings.toml`, and the rules that fix them are in `model/malachi/fixes/trial_fixes.py`.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cache, partial, wraps
+from typing import Any, Literal
+
+from malachi_model.checker.model.malachi.calls.rules import Changes
+from malachi_model.checker.model.malachi.defects.seeding import judged_by, law_names_of, model_with
+from malachi_model.checker.model.malachi.fixes import trial_fixes
+from malachi_model.checker.model.malachi.mechanisms import rule_variants
+from malachi_model.checker.model.malachi.scopes.naming import mode_of
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.inputs import shipped_toml
+
+Mode = Literal["authoritative", "raft"]
+"""How a frontend's view changes when it sends a command to the control plane.
+
+In `raft`, the frontend applies the command to its old view. In `authoritative`, the reply brings
+the control plane's newest state.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class StillFails:
+    """An invariant that is known to fail with a remedy in place."""
+
+    law: str
+    """The name of the invariant."""
+    reason: str
+    """Why the invariant fails: the remedy gives it up on purpose, or another flaw breaks it."""
+    scope: str = ""
+    """The scope in which the invariant fails, if that is not the finding's own scope."""
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """An experimental fix: the smallest rule that removes one finding in its scope.
+
+    It confirms the finding's cause. Remedies conflict with each other; repairs do not.
+    """
+
+    rule: str
+    """The rule, in a sentence."""
+    build: Callable[[str], Model]
+    """Builds the named scope's model with the remedy applied.
+
+    The model checks the scope's usual invariants, and also the invariant that the finding broke.
+    """
+    states: int
+    """The number of states in the finding's scope when the remedy is applied."""
+    without: Callable[[str], Model]
+    """Builds a scope's model without the remedy, with the same invariants as `build`."""
+    amends: tuple[str, ...] = ()
+    """The ids of the clauses of the specification that the remedy contradicts."""
+    elsewhere: tuple[str, ...] = ()
+    """The other scopes in which the remedy was tried and broke no invariant."""
+    gives_up: tuple[StillFails, ...] = ()
+    """The invariants that hold without the remedy and fail with it."""
+    leaves: tuple[StillFails, ...] = ()
+    """The invariants that fail without the remedy too, and that it does not fix."""
+    functions: Changes = field(default_factory=dict)
+    """The functions that the remedy substitutes, by the name of the `Rules` field they replace.
+
+    It is empty if the remedy only restricts what callers may do.
+    """
+    is_of_any_call: bool = False
+    """Whether the remedy covers all calls that have the same kind of effect, or only one call."""
+    is_harmful_alone: bool = False
+    """Whether the remedy harms clients in another way unless the frontend's caller changes too.
+
+    The conformance tests see a frontend without its caller, so they do not accept such a remedy.
+    """
+
+    def failing_in(self, scope: str, own: str) -> frozenset[str]:
+        """Return the invariants known to fail in `scope` with this remedy.
+
+        `own` is the name of the finding's own scope.
+        """
+        known = (*self.gives_up, *self.leaves)
+        return frozenset(each.law for each in known if (each.scope or own) == scope)
+
+
+@dataclass(frozen=True, slots=True)
+class StepGrounds:
+    """The clauses and assumptions that permit one step of a finding's trace."""
+
+    clauses: tuple[str, ...]
+    """The ids of the clauses that permit the step."""
+    assumed: tuple[str, ...]
+    """The step's assumptions that no clause states, in words."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A run in which the documented protocol itself breaks an invariant, and what that means."""
+
+    name: str
+    """The finding's id, such as `F1`."""
+    title: str
+    """The finding's title, such as `REFUSED-REGISTRATION-REPLAYED`."""
+    meaning: str
+    """A description of what goes wrong."""
+    law: str
+    """The name of the invariant that is broken."""
+    scope: str
+    """The scope in which the finding is searched for."""
+    steps: int
+    """The length of the shortest trace."""
+    build: Callable[[], Model]
+    """Builds the model that shows the finding, with its invariants."""
+    mode: str = "raft"
+    """The mode, `raft` or `authoritative`: how a command updates its sender's view."""
+    seen_as: str = ""
+    """The symptom that a user would see."""
+    permitted_by: tuple[str, ...] = ()
+    """For each step of the trace, the ids of the clauses that permit it: `RNG-10 RFR-6`.
+
+    A word such as `#1` means that the step also needs the first assumption in `assumes`.
+    """
+    assumes: tuple[str, ...] = ()
+    """The assumptions of the finding's steps that no clause states."""
+    remedy: Remedy | None = None
+
+    def grounds(self) -> tuple[StepGrounds, ...]:
+        """Return, for each step of the trace, the clauses and assumptions that permit it."""
+        return tuple(
+            StepGrounds(
+                tuple(each for each in said.split() if not each.startswith("#")),
+                tuple(
+                    self.assumes[int(each[1:]) - 1] for each in said.split() if each.startswith("#")
+                ),
+            )
+            for said in self.permitted_by
+        )
+
+
+def model_with_invariant(
+    law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
+) -> Model:
+    """Build a variant of a scope's model that also checks the invariant `law`, and has no goals."""
+    model = model_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
+    return replace(model, goals=())
+
+
+def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
+    """Return the mapping with each string value replaced by the remedy function of that name."""
+    return {
+        rule: remedy_function(name) if isinstance(name, str) else name
+        for rule, name in names.items()
+    }
+
+
+def remedy_function(name: str) -> Callable[..., Any]:
+    """Return the function of this name in `remedies`, or else in `rule_variants`, as a remedy."""
+    if hasattr(trial_fixes, name):
+        remedy: Callable[..., Any] = getattr(trial_fixes, name)
+        return remedy
+    return as_remedy(getattr(rule_variants, name))
+
+
+@cache
+def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a rule as a remedy that ignores its first argument, the function that it replaces."""
+
+    @wraps(rule)
+    def remedy(_: object, *given: object) -> Any:  # noqa: ANN401 # whatever the rule answers
+        return rule(*given)
+
+    return remedy
+
+
+def parse_finding(entry: dict[str, Any]) -> Finding:
+    """Build a `Finding` from its entry in `findings.toml`, which is modified in the process."""
+    remedy, law = entry.pop("remedy", None), entry["law"]
+    mode = entry.setdefault("mode", mode_of(entry["scope"]))
+    without = partial(model_with_invariant, law, mode, resolve_remedies(entry.pop("with", {})), {})
+    finding = Finding(**with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
+    if remedy is None:
+        return finding
+    functions, bounds = resolve_remedies(remedy.pop("functions", {})), remedy.pop("bounds", {})
+    gives_up, leaves = (
+        tuple(StillFails(**each) for each in remedy.pop(name, ()))
+        for name in ("gives_up", "leaves")
+    )
+    made = Remedy(
+        **with_tuples(remedy),
+        gives_up=gives_up,
+        leaves=leaves,
+        functions=functions,
+        build=partial(model_with_invariant, law, mode, functions, bounds),
+        without=without,
+    )
+    return replace(finding, remedy=made)
+
+
+def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a TOML entry with its lists converted to tuples."""
+    return {
+        name: tuple(value) if isinstance(value, list) else value for name, value in entry.items()
+    }
+
+
+FINDINGS: tuple[Finding, ...] = tuple(
+    parse_finding(entry)
+    for entry in shipped_toml(
+        "malachi_model.checker.model.malachi.counterexamples", "findings.toml"
+    )["finding"]
+)
+
+
+def finding_named(name: str) -> Finding | None:
+    """Return the finding with the given id or title, or None."""
+    return next((each for each in FINDINGS if name.upper() in {each.name, each.title}), None)
+
+
+@dataclass(frozen=True, slots=True)
+class RemedyResult:
+    """The result of trying one remedy in one scope."""
+
+    scope: str
+    states: int
+    """The number of states that were searched, checking all invariants not known to fail."""
+    problems: tuple[str, ...]
+    """One sentence for each result that differs from what `findings.toml` says of the remedy."""
+
+
+def remedy_scopes(finding: Finding) -> tuple[str, ...]:
+    """Return the scopes in which a finding's remedy is tried, the finding's own scope first."""
+    return () if finding.remedy is None else (finding.scope, *finding.remedy.elsewhere)
+
+
+def remedied_model(finding: Finding) -> Model:
+    """Return a finding's model with its remedy applied, checking only the finding's invariant."""
+    assert finding.remedy is not None, f"{finding.name} has a remedy"
+    return judged_by(finding.remedy.build(finding.scope), {finding.law})
+
+
+def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
+    """Check that a remedy does what `findings.toml` says. Returns None if a search stops early."""
+    remedy = finding.remedy
+    assert remedy is not None, f"{finding.name} has a remedy"
+    model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
+    kept = search(judged_by(model, law_names_of(model) - known))
+    if kept.stopped_by is not None:
+        return None
+    problems = list(unexpected_results(finding, scope, kept))
+    for law in sorted(known):
+        report = search(judged_by(model, {law}))
+        if report.stopped_by is not None:
+            return None
+        if not broken_law_names(report):
+            problems.append(f"{law} is declared to fall in {scope}, and holds there")
+    problems.extend(
+        f"{each.law} is declared to fall in {scope} anyway, and does not"
+        for each in remedy.leaves
+        if (each.scope or finding.scope) == scope
+        and not broken_law_names(search(judged_by(remedy.without(scope), {each.law})))
+    )
+    return RemedyResult(scope, kept.states, tuple(problems))
+
+
+def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator[str]:
+    """Yield a sentence for each result of a remedy's search that contradicts `findings.toml`."""
+    for law in broken_law_names(report):
+        steps = len(report.trace.moves) if report.trace is not None else 0
+        if law == finding.law:
+            yield f"{law} is broken in {scope} all the same, after {steps} steps"
+        else:
+            yield f"it breaks {law} in {scope}, after {steps} steps"
+    pinned = None if finding.remedy is None else finding.remedy.states
+    if scope == finding.scope and not broken_law_names(report) and report.states != pinned:
+        yield f"{scope} is pinned to {pinned} states with it, and has {report.states}"
+
+
+def broken_law_names(report: Report) -> tuple[str, ...]:
+    """Return the invariants that a search found broken."""
+    return tuple(law.name for law in report.laws if law.verdict == "broken")

@@ -1,0 +1,31 @@
+"""The named defects: seeded bugs, each caught by an invariant after a known number of steps."""
+
+from collections.abc import Mapping
+
+from malachi_model.checker.model.malachi.defects import (  # noqa: F401 # what they seed is kept
+    controlplane,
+    producing,
+    reading,
+    refreshing,
+    rolling,
+    stores,
+)
+from malachi_model.checker.model.malachi.defects.seeding import SEEDED, Defect
+
+DEFECTS: tuple[Defect, ...] = tuple(
+    sorted((each for each in SEEDED if each.number), key=lambda defect: defect.name)
+)
+UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.number)
+"""The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
+FAULTS: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
+CORRECTED: Mapping[str, str] = {"F13": "D150"}
+"""Maps the id of a former finding to the id of the defect that replaced it.
+
+These findings were released, and then turned out to be bugs of the reference, not of the protocol.
+"""
+
+
+def defect_named(name: str) -> Defect | None:
+    """Return the defect with the given id or title, or None."""
+    name = CORRECTED.get(name.upper(), name)
+    return next((each for each in DEFECTS if name.upper() in {each.name, each.title}), None)

@@ -1,0 +1,165 @@
+"""Registers defects, and builds models that contain them.
+
+A defect is a function that differs from the reference in one detail. It is called with the function
+that it replaces, followed by that function's arguments. So the model, the prover and the defective
+brokers of the conformance tests can share a defect: each passes its own correct function.
+"""
+
+import re
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
+from typing import Any, TypeVar
+
+from malachi_model.checker.model.malachi.calls.rules import (
+    Changes,
+    Function,
+    in_raft_mode,
+    with_changes,
+)
+from malachi_model.checker.model.malachi.cluster.checked_model import go_on_after
+from malachi_model.checker.model.malachi.scopes.building import build_model
+from malachi_model.checker.model.malachi.scopes.naming import (
+    rules_of,
+    settings_named,
+    tolerated_findings,
+)
+from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
+
+Fault = TypeVar("Fault", bound=Function)
+CITED = re.compile(r"^\[[^]]+\] ")
+"""Matches the clause ids that a docstring begins with."""
+
+
+def model_with(
+    scope: str,
+    changes: Changes,
+    *,
+    tempting: str = "",
+    is_raft: bool = False,
+    findings: Collection[str] = (),
+    **settings: Any,  # noqa: ANN401 # of any type
+) -> Model:
+    """Return a scope's model with the rules in `changes` and the `settings` replaced.
+
+    The model checks all the scope's invariants. It also checks the one named by `tempting`, if any:
+    an invariant that is plausible but false. Violations are tolerated only if one of `findings`
+    explains them.
+    """
+    world = settings_named(scope)
+    assert world is not None, f"{scope} names a world"
+    chosen = replace(world, **settings)
+    rules = with_changes(in_raft_mode(rules_of(scope)) if is_raft else rules_of(scope), changes)
+    return build_model(scope, chosen, rules, findings, [tempting])
+
+
+def judged_by(model: Model, laws: Collection[str]) -> Model:
+    """Return a copy of the model that checks only the named invariants and progress goals.
+
+    The copy does not require that coverage goals are reached, or that every rule fires.
+    """
+    return replace(
+        model,
+        goals=(),
+        limits=(),
+        laws=tuple(each for each in model.laws if each.name in laws),
+        step_laws=tuple(each for each in model.step_laws if each.name in laws),
+        progress=tuple(each for each in model.progress if each.name in laws),
+    )
+
+
+def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
+    """Build a model, and remove the named invariants and progress goals from it."""
+    model = build()
+    judged = judged_by(model, law_names_of(model) - {*laws})
+    return replace(judged, goals=model.goals, limits=model.limits)
+
+
+def build_skipping(build: Callable[[], Model], laws: Collection[str]) -> Model:
+    """Build a model that skips the named invariants, and whose runs go on if one of them breaks."""
+    model = build_without_laws(build, laws)
+    go_on_after(model, laws)
+    return model
+
+
+def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
+    """Return a model's state invariants, step invariants and progress goals."""
+    return (*model.laws, *model.step_laws, *model.progress)
+
+
+def law_names_of(model: Model) -> frozenset[str]:
+    """Return the names of a model's invariants and progress goals."""
+    return frozenset(law.name for law in all_checks(model))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Defect:
+    """A seeded bug, with the scope that shows it and the invariant that catches it."""
+
+    function: Function
+    """The defective function. Its name is the defect's title, and its docstring describes it."""
+    rule: str
+    """The name of the function that the defect replaces, or several names separated by spaces."""
+    scope: str
+    caught_by: str
+    """The name of the invariant that catches the defect."""
+    steps: int = 0
+    """The length of the shortest counterexample; 0 if it is not recorded."""
+    number: str = ""
+    """The defect's id, such as `D09`; empty for a small defect that only tests an invariant."""
+    beside: Changes = field(default_factory=dict)
+    """Other rules that must be replaced too, for the defect to take effect."""
+
+    @property
+    def name(self) -> str:
+        """The defect's id, such as `D09`, or else the name of its function."""
+        return self.number or self.function.__name__
+
+    @property
+    def title(self) -> str:
+        """The defect's title, such as `SEAL-KEEPS-MAX`, made from the name of its function."""
+        return self.function.__name__.upper().replace("_", "-")
+
+    @property
+    def change(self) -> str:
+        """The defect's description, taken from the first paragraph of its function's docstring."""
+        first, *_ = (self.function.__doc__ or "").split("\n\n")
+        said = CITED.sub("", " ".join(first.split())).removesuffix(".")
+        return said[:1].lower() + said[1:]
+
+    @property
+    def changes(self) -> Changes:
+        """All replacements that the defect makes, by the name of the replaced rule."""
+        return dict.fromkeys(self.rule.split(), self.function) | dict(self.beside)
+
+    def build(self) -> Model:
+        """Return the model with this defect in it, checking only the invariant `caught_by`."""
+        return judged_by(self.put_into(self.scope), {self.caught_by})
+
+    def put_into(self, scope: str) -> Model:
+        """Return the given scope's model with this defect in it, checked by all its invariants."""
+        return model_with(scope, self.changes, findings=tolerated_findings(scope))
+
+
+SEEDED: list[Defect] = []
+"""All seeded defects, in the order of their definitions."""
+
+
+def defect(  # each is named in the docstring
+    number: str, rule: str, scope: str, steps: int, law: str, **beside: object
+) -> Callable[[Fault], Fault]:
+    """Register the decorated function as a numbered defect.
+
+    The arguments are its number, the rule that it replaces, the scope that shows it, the length of
+    the shortest trace and the invariant that catches it.
+    """
+
+    def register(function: Fault) -> Fault:
+        SEEDED.append(Defect(function, rule, scope, law, steps, number, beside))
+        return function
+
+    return register
+
+
+def change(rule: str, scope: str, law: str, **beside: object) -> Callable[[Fault], Fault]:
+    """Register the decorated function as an unnumbered defect, which only tests an invariant."""
+    return defect("", rule, scope, 0, law, **beside)

@@ -1,0 +1,308 @@
+"""The small fixes that `bugs.toml` describes in words, as changes of today's rules.
+
+A *local fix* has the name of its bug. For example, `todays_rules_with({"low-horizon"})` is today's
+Malachi with the fix of `probe_horizons/2` and nothing else. A set of changes may also name repairs.
+Like a repair, each function here takes the rule that it replaces, and then that rule's arguments.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
+from itertools import pairwise
+from typing import Any
+
+from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, REPAIRS
+from malachi_model.checker.model.malachi.calls.rules import NOW, RAFT, Changes, Rules, with_changes
+from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
+from malachi_model.checker.model.malachi.fixes import trial_fixes
+from malachi_model.checker.model.malachi.fixes.trial_fixes import Answering, Called, Moving, Reply
+from malachi_model.reference import producing, ranges, repairs, rolling, today, vnodes
+from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
+from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import (
+    Command,
+    RegisterSegment,
+    ReplaceSegmentReplicas,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import (
+    AlreadySealed,
+    CommandReply,
+    Failed,
+    MetadataUnavailable,
+    Refusal,
+)
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ConsumeCursor,
+    Cursor,
+    Offset,
+    RangeId,
+    Record,
+    Roll,
+    Segment,
+    SegmentId,
+    State,
+    TopicName,
+)
+
+Bringing = Callable[[View, View, Command, CommandReply], View]
+
+
+# Retention
+
+
+def expire_all_but_the_last(
+    expired: Callable[..., tuple[SegmentId, ...]], metadata: Metadata, *given: object
+) -> tuple[SegmentId, ...]:
+    """Return the expired segments, except the last segment of each active range."""
+    return tuple(each for each in expired(metadata, *given) if not _is_kept(metadata, each))
+
+
+def delete_unless_last(
+    delete: Callable[..., Called], front: Frontend, segment_id: SegmentId, tell: CommandFun
+) -> Called:
+    """Send no deletion that retention would not plan. The act `drops` skips the planning."""
+    if _is_kept(ranges.metadata(front), segment_id):
+        return front, Failed("kept")
+    return delete(front, segment_id, tell)
+
+
+def _is_kept(metadata: Metadata, segment_id: SegmentId) -> bool:
+    block = metadata.ranges.get(segment_id.range_id)
+    if block is not None and block.state is not State.ACTIVE:
+        return False
+    return all(listed <= segment_id for listed, _ in segments_of(metadata, segment_id.range_id))
+
+
+# What a command leaves in its sender's view
+
+
+def skip_refused_registration(
+    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+) -> View:
+    """Keep the view if a registration is refused. A refused seal still reaches the view."""
+    if isinstance(request, RegisterSegment) and isinstance(reply, Refusal):
+        return held
+    return bring(newest, held, request, reply)
+
+
+def reread_if_replies_differ(
+    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+) -> View:
+    """Read the command's vnode again, if the view would have given another reply than the log."""
+    topic = vnodes.topic_of(request)
+    if topic is None or vnodes.command(held, request, NOW)[1] == reply:
+        return bring(newest, held, request, reply)
+    for name in sorted({topic, *metadata_of(newest, topic).topics}):
+        held = repairs.with_topic(held, newest, name)
+    return held
+
+
+def apply_winning_seal(
+    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+) -> View:
+    """Apply a seal that has lost with the length of the one that has won."""
+    if isinstance(request, SealSegment) and isinstance(reply, AlreadySealed):
+        request = replace(request, length=reply.existing)
+    return bring(newest, held, request, reply)
+
+
+# Produces
+
+
+def open_at_sealed_end(
+    produce: Callable[..., Reply],
+    front: Frontend,
+    topic: TopicName,
+    records: tuple[Record, ...],
+    *given: object,
+) -> Reply:
+    """Set the counter to the last sealed end, in each range where a produce opens a segment.
+
+    Unlike the repair `open-at-edge`, it leaves cached heads and segment numbers alone.
+    """
+    metadata = metadata_of(front.view, topic)
+    groups = producing.route(front, topic, records)
+    for range_id, _ in () if isinstance(groups, Refusal) else groups:
+        edge = sealed_edge(metadata, range_id)
+        has_head = range_id in front.heads or active_segment(metadata, range_id)
+        if edge is not None and not has_head:
+            front = replace(front, offsets=front.offsets.set(range_id, edge))
+    return produce(front, topic, records, *given)
+
+
+def place_on_two_domains(produce: Callable[..., Called], front: Frontend, *given: object) -> Called:
+    """Produce with a hard minimum of two failure domains, if there are to be several replicas."""
+    options = front.options
+    if options.replication_factor == 1:
+        return produce(front, *given)
+    strict = replace(options, min_domains=max(2, options.min_domains or 0), placement_policy="hard")
+    after, reply = produce(replace(front, options=strict), *given)
+    return replace(after, options=options), reply
+
+
+# Recovery and reads
+
+
+def wait_for_silent_replicas(
+    durable_mark: Callable[..., Offset | None], segment: Segment, answers: Mapping[Broker, Offset]
+) -> Offset | None:
+    """Set no horizon below the highest reported end while a replica is silent."""
+    mark = durable_mark(segment, answers)
+    is_one_silent = len(answers) < len(segment.replica_set)
+    if mark is not None and is_one_silent and mark < max(answers.values()):
+        return None
+    return mark
+
+
+def recover_sealed_ends(rules: Rules, install: Moving, *given: object) -> Frontend:
+    """Install a read, and at once recover each range that needs no probe."""
+    front = install(*given)
+    last = rules.last_segments(ranges.metadata(front))
+    ends = ((segment_id, edge_of(segment)) for segment_id, segment in last)
+    return rules.recover(front, tuple(pair for pair in ends if pair[1] is not None))
+
+
+def wait_for_ancestors(
+    read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
+) -> Reply | MetadataUnavailable:
+    """Refuse to read a range while one of its ancestors is unrecovered."""
+    if front.unrecovered.intersection(_ancestors(front, range_id)):
+        return MetadataUnavailable()
+    return read(front, range_id, *given)
+
+
+def _ancestors(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
+    block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
+    return () if block is None else block.parents
+
+
+# Healing
+
+
+def name_the_old_set(
+    heal: Callable[..., Called], front: Frontend, commands: Iterable[Command], tell: CommandFun
+) -> Called:
+    """Send each move with the set that it replaces. A failover only reorders, and names none."""
+    listed = ranges.metadata(front).segments
+
+    def named(command: Command) -> Command:
+        if not isinstance(command, SetSegmentReplicas) or command.segment_id not in listed:
+            return command
+        old = listed[command.segment_id].replica_set
+        if {*old} == {*command.replica_set}:
+            return command
+        return ReplaceSegmentReplicas(command.segment_id, command.replica_set, old, moves=0)
+
+    return heal(front, tuple(map(named, commands)), tell)
+
+
+def compare_the_old_set(
+    decide: Answering, view: View, request: Command
+) -> tuple[View, CommandReply]:
+    """Refuse a move whose old set is no longer listed. Unlike REP-15, it counts no moves."""
+    if isinstance(request, ReplaceSegmentReplicas):
+        segment = vnodes.merged(view).segments.get(request.segment_id)
+        if segment is not None and segment.replica_set != request.expected:
+            return view, repairs.SET_CHANGED
+    return decide(view, request)
+
+
+# Where Malachi deviates from the specification. A fix needs its bug in the model.
+
+
+def pass_unrecovered_ancestors(
+    read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
+) -> Reply:
+    """Read as if the ancestors were recovered, which is the bug `mute-ancestor`."""
+    return read(replace(front, unrecovered=front.unrecovered & {range_id}), range_id, *given)
+
+
+def stop_at_gap_before_empty(
+    read: Callable[..., Reply],
+    front: Frontend,
+    range_id: RangeId,
+    cursor: ConsumeCursor,
+    *given: object,
+) -> Reply:
+    """End each source at the next gap that an empty segment follows: `gap-before-empty`."""
+    metadata = metadata_of(front.view, range_id.topic)
+    for index, source in enumerate((*_ancestors(front, range_id), range_id)):
+        offset = cursor.offset if isinstance(cursor, Cursor) and cursor.source == index else 0
+        for (_, before), (_, segment) in pairwise(segments_of(metadata, source)):
+            edge, start = edge_of(before), segment.start_offset
+            if edge is not None and segment.length == 0 and max(edge, offset) < start:
+                end = min(edge, front.offsets.get(source, Offset(0)))
+                front = replace(front, offsets=front.offsets.set(source, end))
+    return read(front, range_id, cursor, *given)
+
+
+def keep_roll_of_expired_segment(
+    record_fence: Callable[..., Called],
+    front: Frontend,
+    roll: Roll,
+    *given: Any,  # noqa: ANN401 - as the rule
+) -> Called:
+    """Fail if the log lacks a segment that the view lists, which is the bug `expired-fence`."""
+    segment = ranges.metadata(front).segments.get(roll.segment_id)
+    if segment is not None and segment.length is None:
+        return rolling.record_seal(front, roll, *given)
+    return record_fence(front, roll, *given)
+
+
+DEVIATIONS: Mapping[str, Changes] = {
+    "mute-ancestor": {"read_consume": pass_unrecovered_ancestors},
+    "gap-before-empty": {"read_consume": stop_at_gap_before_empty},
+    "expired-fence": {"record_fence": keep_roll_of_expired_segment},
+    "empty-before-last": {"last_segments": today.first_at_last_start},
+}
+"""The bugs that the specification does not have. Each is in the rules until its fix is named."""
+LOCAL_FIXES: Mapping[str, Changes] = {
+    "expired-range": {
+        "retention_expired": expire_all_but_the_last,
+        "delete_segment": delete_unless_last,
+    },
+    "refused-command": {"bring": skip_refused_registration},
+    "low-horizon": {"durable_mark": wait_for_silent_replicas},
+    "counter-off-edge": dict.fromkeys(PRODUCES, open_at_sealed_end),
+    "uncommitted-read": {"bring": apply_winning_seal},
+    "split-ids": {"bring": reread_if_replies_differ},
+    "partial-view": {"bring": reread_if_replies_differ},
+    "short-set": dict.fromkeys(PRODUCES, place_on_two_domains),
+    "forgotten-fence": REPAIRS["keep-latch"].changes,
+    "mute-ancestor": {"read_consume": wait_for_ancestors},
+    "late-move": {"apply_heal_reply": name_the_old_set, "command": compare_the_old_set},
+    "late-removal": {"clears_only_failed_copies": True},
+    "closed-head": {"refreshes_after_refusal": True},
+    "late-message": dict.fromkeys(
+        ("record_fence", "record_seal"), trial_fixes.seated_behind_no_later_head
+    ),
+    "stale-replay": {"install": trial_fixes.replay_since_the_read},
+}
+"""The changes of each local fix that does more than take its bug out of `DEVIATIONS`."""
+STALE_END = "stale-end"
+"""Its fix calls the recovery of the finished rules, so it is added last."""
+CHANGES = frozenset({*DEVIATIONS, *LOCAL_FIXES, STALE_END, *REPAIRS})
+"""The names of all changes that the model can make."""
+
+
+def todays_rules_with(changes: Collection[str]) -> Rules:
+    """Return today's rules with exactly these local fixes and repairs."""
+    assert CHANGES.issuperset(changes), "each is a local fix or a repair"
+    rules = RAFT
+    for name, bug in DEVIATIONS.items():
+        if name not in changes:
+            rules = with_changes(rules, bug)
+    for name, fix in LOCAL_FIXES.items():
+        if name in changes:
+            rules = with_changes(rules, fix)
+    # `with_todays_behaviour` ties `empty-before-last` to the repairs. Here only its fix decides.
+    repaired = with_todays_behaviour(rules, [name for name in REPAIRS if name in changes])
+    rules = replace(repaired, last_segments=rules.last_segments)
+    if STALE_END in changes:
+        rules = with_changes(rules, {"install": partial(recover_sealed_ends, rules)})
+    return rules

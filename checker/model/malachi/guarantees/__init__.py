@@ -1,0 +1,1 @@
+"""Checks the guarantees to Malachi's clients, from what they were told and what is stored."""

@@ -1,0 +1,323 @@
+"""The steps of brokers: store a batch, fence a log, answer a read, stop and come back."""
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from itertools import combinations
+
+from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_log
+from malachi_model.checker.model.malachi.mechanisms.rule_variants import give_up_batch
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.stepping import (
+    Conditions,
+    Outcomes,
+    done,
+    fault,
+    has_budget,
+    is_down,
+    is_up,
+    step,
+)
+from malachi_model.checker.model.malachi.mechanisms.storing import APPEND, note_append
+from malachi_model.checker.model.malachi.mechanisms.variables import (
+    RANGE,
+    TOPIC,
+    Answered,
+    Closed,
+    Copy,
+    Failed,
+    Fence,
+    Reader,
+    Sent,
+    copy_name,
+    halves_by_broker,
+    segment_of,
+    stored_at,
+)
+from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec import replies
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Appended, ReadReply, ReplicateReply, Sealed
+from malachi_model.spec.truth import Delivered
+from malachi_model.spec.vocabulary import Broker, Count, Dispatch, Offset, Page, SegmentId
+
+PAGE = Count(1)
+"""The consumer's page size. It is one record, so that reading a page is atomic."""
+
+
+def broker_steps(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield the steps of every storage broker, in a scope that models each broker separately."""
+    for slot in world.batch_variables if world.has_brokers else ():
+        for seq in range(world.segments):
+            yield from _BrokerAppend(world, rules, slot, segment_of(seq)).steps()
+        for broker in world.brokers:
+            parts = (slot.partition(".")[0], slot, broker)
+            bounce, name = _Bounce(rules, slot), f"{slot} finds {broker} down"
+            missed: Conditions = {slot: partial(_is_sent_to, broker), broker: is_down}
+            yield step(name, "bounce", parts, parts[:2], bounce, missed, makes=["give_up"])
+    for name in world.frontends if world.has_brokers else ():
+        for seq in range(world.segments):
+            for broker in world.brokers:
+                yield from _BrokerFence(rules, name, broker, seq).steps()
+    for broker in world.brokers if world.may(FaultKind.STOP) else ():
+        yield from _stop_steps(world, rules, broker)
+
+
+def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
+    return isinstance(slot, Sent) and slot.dispatch.primary == broker
+
+
+def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
+    """Yield the steps in which a broker stops, comes back, or comes back without its disk.
+
+    A message on its way to the broker may find it down, or arrive once it is back.
+    """
+
+    def stop(_: bool) -> Outcomes:
+        return [Outcome(f"{broker} stops", (False,))]
+
+    def come_back(_: bool, *copies: Copy) -> Outcomes:
+        """[ROL-34] Bring the broker back with its disk intact."""
+        kept = (None if copy is None else rules.come_back(copy) for copy in copies)
+        return [Outcome(f"{broker} comes back", (True, *kept))]
+
+    def lose_disk(_: bool, *copies: Copy) -> Outcomes:
+        """Bring the broker back with an empty disk; no outcome unless the rules allow it."""
+        label, blank = f"{broker} comes back without its disk", (None,) * len(copies)
+        calls = Recorder(rules)
+        for seq in range(len(copies)):
+            calls.add_outer("store_drop", segment=segment_of(seq), broker=broker)
+        return [done(label, (True, *blank), calls)] if rules.may_return_blank else ()
+
+    parts = (broker, *(copy_name(broker, seq) for seq in range(world.segments)))
+    yield fault(f"{broker} stops", "stop", parts[:1], parts[:1], stop, {broker: is_up})
+    yield step(f"{broker} comes back", "come back", parts, parts, come_back, {broker: is_down})
+    if world.may(FaultKind.DISK):
+        name = f"{broker} comes back blank"
+        yield fault(
+            name, "lose disk", parts, parts, lose_disk, {broker: is_down}, makes=["store_drop"]
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _BrokerAppend:
+    """The steps in which a batch reaches the primary of one segment, and is replicated.
+
+    The append and the copying to any subset of the followers are one atomic step. No state is lost
+    by this. A fence between the two has the same effect as an earlier fence that makes the batch
+    miss that follower.
+    """
+
+    world: World
+    rules: Rules
+    slot: str
+    segment_id: SegmentId
+
+    @property
+    def place(self) -> str:
+        """The segment's short name for traces, such as `s1`."""
+        return f"s{self.segment_id.seq}"
+
+    def steps(self) -> Iterator[Step]:
+        """Yield the normal append step and, if allowed, a fault in which followers miss it."""
+        slot, brokers = self.slot, self.world.brokers
+        writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
+        reads, name, sent = (
+            (*writes, *brokers),
+            f"{slot} reaches {self.place}",
+            {slot: self.is_sent_here},
+        )
+        yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
+        if self.world.may(FaultKind.MISS):
+            label = f"{name} short"
+            yield fault(
+                label, "append short", reads, writes, self.deliver_to_some, sent, makes=APPEND
+            )
+
+    def is_sent_here(self, slot: Hashable) -> bool:
+        """Return whether a batch is on its way to the segment."""
+        return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
+
+    def deliver_to_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
+        """Deliver the batch to the primary, and through it to all followers that are up."""
+        return self._append_outcomes(slot, parts, is_short=False)
+
+    def deliver_to_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
+        """Deliver the batch to the primary, and let at least one live follower miss it."""
+        return self._append_outcomes(slot, parts, is_short=True)
+
+    def _append_outcomes(
+        self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
+    ) -> Outcomes:
+        """Return the possible outcomes of a batch's arrival, or none if its primary is down.
+
+        If `is_short`, at least one live follower misses the batch. Otherwise all of them get it.
+        """
+        logs, ups = halves_by_broker(self.world.brokers, parts)
+        held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
+        live = [each for each in sent.replica_set[1:] if ups[each]]
+        sizes = range(len(live)) if is_short else [len(live)]
+        found: list[Outcome] = []
+        for reached in (each for size in sizes for each in combinations(live, size)):
+            copies, reply = self.rules.append_with_quorum(
+                held, sent.replica_set, sent.base_offset, sent.records, frozenset(reached)
+            )
+            answered = Answered(sent, reply, slot.is_again)
+            values = (answered, *(copies.get(broker) for broker in self.world.brokers))
+            is_new = all(values != each.values for each in found)
+            if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
+                same = [each for each in reached if copies.get(each) == held.get(each)]
+                ahead = [each for each in same if each in held and not held[each].fenced]
+                label = self._trace_label(sent, (sent.primary, *reached), same, ahead, reply)
+                calls = Recorder(self.rules, self.slot.partition(".")[0])
+                found.append(done(label, values, note_append(calls, sent, reply)))
+        return found
+
+    def _trace_label(
+        self,
+        sent: Dispatch,
+        reached: tuple[Broker, ...],
+        unchanged: list[Broker],
+        ahead: list[Broker],
+        reply: ReplicateReply,
+    ) -> str:
+        match reply:
+            case Sealed(end):
+                return f"{reached[0]} is fenced at {end} and refuses {self.slot}"
+            case Appended(last):
+                taking = " and ".join(each for each in reached if each not in unchanged)
+                said = (
+                    f"{self.slot} reaches {self.place} at {taking} and is {stored_at(sent, last)}"
+                )
+                for names, one, several in (
+                    ([each for each in unchanged if each not in ahead], "refuses it", "refuse it"),
+                    (ahead, "is ahead", "are ahead"),
+                ):
+                    if names:
+                        said += f"; {' and '.join(names)} {several if names[1:] else one}"
+                return said
+            case _:
+                where = " and ".join(reached)
+                return f"{self.slot} reaches {self.place} at {where}, where no majority takes it"
+
+
+@dataclass(frozen=True, slots=True)
+class _Bounce:
+    """The rule for a batch that is sent to a broker that is down."""
+
+    rules: Rules
+    slot: str
+
+    def __call__(self, front: Frontend, slot: Sent, _: bool) -> Outcomes:
+        """Fail the batch. Records that an earlier delivery of it stored stay where they are."""
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        given_up = give_up_batch(calls, front, slot.dispatch)
+        label = f"{self.slot} finds {slot.dispatch.primary} down and fails"
+        return [done(label, (given_up, Failed()), calls)]
+
+
+@dataclass(frozen=True, slots=True)
+class _BrokerFence:
+    """The steps in which a frontend's fence of one segment reaches one broker.
+
+    They apply only if the frontend believes that this broker is the segment's primary.
+    """
+
+    rules: Rules
+    name: str
+    broker: Broker
+    seq: int
+
+    def steps(self) -> Iterator[Step]:
+        """Yield the fence's two steps: one for a broker that is up, and one if it is down."""
+        slot, copy = f"{self.name}/s{self.seq}", copy_name(self.broker, self.seq)
+        reads, up = (slot, copy, self.broker), {slot: self.is_for_broker, self.broker: is_up}
+        yield step(
+            f"{slot} closes {copy}", "close", reads, reads[:2], self.deliver_fence, up, makes=FENCE
+        )
+        name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
+        reads = (self.name, slot, self.broker)
+        yield step(
+            name, "fail fence", reads, reads[:2], self.fail_fence, down, makes=["forget_fence"]
+        )
+
+    def is_for_broker(self, fence: Fence | None) -> bool:
+        """Return whether the fence is on its way to the broker."""
+        return fence is not None and fence.closed is None and fence.roll.primary == self.broker
+
+    def deliver_fence(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
+        """Fence the broker's copy of the segment, and put the answer on its way back."""
+        calls, held = Recorder(self.rules, self.name), copy or Log(fence.roll.start_offset)
+        log, end, byte_size = fence_log(calls, fence.roll.segment_id, held, broker=self.broker)
+        label = f"{self.name}'s fence closes s{self.seq} at {self.broker} at {end}"
+        return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
+
+    def fail_fence(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
+        """Fail the fence because the broker is down; the frontend stops waiting for it."""
+        label = f"{self.name}'s fence of s{self.seq} finds {self.broker} down"
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
+
+
+def read_steps(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield the steps in which the consumer reads each segment, if the scope has reads."""
+    for seq in range(world.segments if world.reads else 0):
+        copies = (copy_name(broker, seq) for broker in world.brokers)
+        reads = (world.frontends[0], "consumer", *copies, *world.brokers)
+        read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_pages_left}
+        title = f"the consumer reads s{seq}"
+        yield step(title, "consume", reads, reads[1:2], read, left, makes=["read_consume"])
+
+
+def _has_pages_left(consumer: Reader) -> bool:
+    return has_budget(consumer.left)
+
+
+class _OtherSegmentError(Exception):
+    """Raised when a step for one segment finds that its read needs a different segment.
+
+    The step for that other segment then makes the read.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class _Consume:
+    """The rule in which the consumer reads one page from a copy of this segment."""
+
+    world: World
+    rules: Rules
+    segment_id: SegmentId
+
+    def __call__(self, front: Frontend, consumer: Reader, *parts: Hashable) -> Outcomes:
+        """[RDG-17] Deliver the consumer's next record, if it is read from this segment."""
+        logs, ups = halves_by_broker(self.world.brokers, parts)
+        held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
+
+        def read_from_broker(
+            broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
+        ) -> ReadReply:
+            if segment_id != self.segment_id:
+                raise _OtherSegmentError
+            asked.append(broker)
+            if not ups[broker] or broker not in held:
+                return replies.Failed("no answer")
+            replica_set = metadata_of(front.view, TOPIC).segments[segment_id].replica_set
+            return self.rules.serve(held, replica_set, broker, offset, most)
+
+        calls = Recorder(self.rules, self.world.frontends[0])
+        try:
+            page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read_from_broker)
+        except _OtherSegmentError:
+            return ()
+        if not isinstance(page, Page) or not page.records:
+            return ()
+        given = tuple(Delivered(self.segment_id, record) for record in page.records)
+        after = Reader(consumer.left - 1, page.cursor, (*consumer.delivered, *given))
+        words = " ".join(record.value.decode() for record in page.records)
+        label = f"the consumer reads {words} from s{self.segment_id.seq} at {asked[-1]}"
+        return [done(label, (after,), calls)]

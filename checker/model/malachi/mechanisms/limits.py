@@ -1,0 +1,154 @@
+"""Predicates that detect states in which only a scope's bound prevents a further step.
+
+A bound is a limit such as the number of batches, segments or faults. Some bounds have no predicate
+here: they are built into the scope, and always apply.
+"""
+
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from typing import Any
+
+from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Rules
+from malachi_model.checker.model.malachi.mechanisms.producing import segment_bound_tests
+from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.variables import (
+    Fence,
+    Reader,
+    Reading,
+    Reads,
+    Reshaping,
+    segment_of,
+)
+from malachi_model.checker.search.model import Limit
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.vocabulary import SegmentId
+
+
+def scope_limits(world: World, rules: Rules) -> Iterator[Limit]:
+    """Yield a `Limit` for each bound of a scope, to detect the states that reach the bound."""
+    if world.has_consumer:
+        yield from _reader_limits(world)
+    elif world.is_calls_only:
+        yield from _call_limits(world)
+    else:
+        yield from _frontend_limits(world, rules)
+
+
+def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
+    for name in world.frontends:
+        slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
+        yield Limit("batches", slots, all_are_started)
+    yield from (Limit("segments", *each) for each in segment_bound_tests(world, rules))
+    refreshes = () if world.has_brokers else world.refreshes  # else they refresh with a pass
+    for name, reads in zip(world.frontends, refreshes, strict=False):
+        yield Limit("refreshes", (f"{name}.read",) if reads else (), no_read_is_left)
+    for name, _ in world.reshapers:
+        yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
+    for name in () if world.is_reshaped else world.frontends:
+        for seq in range(world.segments):
+            predicate = resend_predicate(rules, segment_of(seq))
+            yield Limit("fences", (name, f"{name}/s{seq}"), predicate)
+    if world.faults:
+        yield Limit("faults", ("faults",), nothing_is_left)
+    for name in sorted(world.restarts):
+        yield Limit("memory", (f"{name}.restarts",), nothing_is_left)
+    if world.retainer is not None:
+        yield Limit("expiry", ("expiries",), nothing_is_left)
+    if world.reads:
+        yield Limit("reads", ("consumer",), no_page_is_left)
+
+
+FUTURE: Mapping[str, str] = {
+    "records": "keys",
+    "unsent batches": "spares",
+    "rolls": "rolls",
+    "reshapes": "shapes",
+    "reshapes by the reader": "own",
+    "expiries": "expiries",
+    "short batches": "shortages",
+    "failovers": "failovers",
+    "restarts of the writer": "deaths",
+    "remakes of the topic": "remakes",
+}
+TROUBLES: Mapping[str, str] = {
+    "failed reads": "failures",
+    "restarts of the reader": "restarts",
+    "mute recoveries": "mutes",
+    "commits": "commits",
+    "restarts of the consumer": "crashes",
+}
+"""The bounds of a scope with a consumer, each with the `Troubles` field that holds its budget."""
+
+
+def _reader_limits(world: World) -> Iterator[Limit]:
+    """Yield a `Limit` for each nonzero budget of a consumer's scope, hit when it is used up."""
+    budgets = (("left", world.future, FUTURE), ("troubles", world.troubles, TROUBLES))
+    for part, held, fields in budgets:
+        for bound, name in fields.items():
+            if getattr(held, name):
+                yield Limit(bound, (part,), used_up_predicate(name))
+
+
+def _call_limits(world: World) -> Iterator[Limit]:
+    for name in world.frontends:
+        slots = tuple(slot for slot in world.calls if slot.startswith(f"{name}."))
+        yield Limit("orders", slots, all_are_started)
+    done = tuple(f"o.{number}" for number, _ in enumerate(world.operator, 1))
+    yield Limit("others", done, lambda *others: all(others))
+    for name, reads in zip(world.frontends, world.refreshes, strict=True):
+        yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_overlapping_read_is_left)
+    for name in world.readers:
+        yield Limit("reads under way", (f"{name}.reads",), read_bound_predicate(world.at_once))
+    if world.faults:
+        yield Limit("faults", ("faults",), nothing_is_left)
+
+
+def all_are_started(*slots: Hashable) -> bool:
+    """Return whether all of a frontend's batches or calls have been started."""
+    return None not in slots
+
+
+def nothing_is_left(number: int) -> bool:
+    """Return whether a budget, such as that of faults or restarts, is used up."""
+    return number == 0
+
+
+def no_read_is_left(*readings: Reading) -> bool:
+    """Return whether all reads of the control plane are used up, and none is under way."""
+    return all(each.left == 0 and each.view is None for each in readings)
+
+
+def no_overlapping_read_is_left(*reads: Reads) -> bool:
+    """Return whether frontends whose reads may overlap have used up and finished all of them."""
+    return all(each.left == 0 and not each.begun for each in reads)
+
+
+def no_try_is_left(work: Reshaping) -> bool:
+    """Return whether a frontend has used all its attempts at a split or merge, and all failed."""
+    return not work.left and not work.is_under_way and not work.is_done
+
+
+def no_page_is_left(consumer: Reader) -> bool:
+    """Return whether the consumer has used up its budget of pages."""
+    return consumer.left == 0
+
+
+def used_up_predicate(name: str) -> Callable[[Any], bool]:
+    """Return a predicate that tests whether the budget in the field `name` is used up."""
+    return lambda held: not getattr(held, name)
+
+
+def read_bound_predicate(at_once: int) -> Callable[[Reads], bool]:
+    """Return a predicate: whether only the bound on concurrent reads prevents another read."""
+    return lambda reads: reads.left > 0 and len(reads.begun) == at_once
+
+
+def resend_predicate(
+    rules: Rules, segment_id: SegmentId
+) -> Callable[[Frontend, Fence | None], bool]:
+    """Return a predicate: whether a frontend would resend a fence that is still under way."""
+
+    def would_resend(front: Frontend, fence: Fence | None) -> bool:
+        due = () if fence is None else rules.fences_to_send(front, NOW, WINDOW)[1]
+        return any(roll.segment_id == segment_id for roll in due)
+
+    return would_resend

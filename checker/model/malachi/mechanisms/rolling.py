@@ -1,0 +1,261 @@
+"""The steps that roll a segment (request, fence, seal, and their failures), and failover."""
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass
+
+from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Delivery, Rules
+from malachi_model.checker.model.malachi.invariants.table import unanswered_names
+from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+    PAST,
+    ControlPlane,
+    offline_plane,
+)
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.stepping import (
+    Outcomes,
+    done,
+    fault,
+    is_fence_answered,
+    is_fence_sent,
+    is_not_none,
+    is_nothing,
+    step,
+)
+from malachi_model.checker.model.malachi.mechanisms.storing import LogSlot, log_slots
+from malachi_model.checker.model.malachi.mechanisms.variables import (
+    RANGE,
+    TOPIC,
+    Closed,
+    Copies,
+    Fence,
+    segment_of,
+)
+from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.coordinating import FenceAnswer
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Latch, Log
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import ByteSize, Fencing, Offset, SegmentId, State
+
+FENCE, RECORD = ("store_fence",), ("record_fence",)
+
+
+def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
+    """Yield the steps of rolls and failovers, in the kinds of scope that have them."""
+    if world.is_reshaped or world.is_calls_only:
+        return
+    places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]
+    for name in world.frontends:
+        for place, segment_id in places:
+            yield from _FenceSteps(rules, name, place, segment_id).steps(world)
+    for name in world.sweepers:
+        sweep = _AgeSweep(rules, name)
+        yield step(
+            f"{name} sweeps", "sweep", (name, "control"), (name,), sweep, makes=["request_rolls"]
+        )
+    for place, segment_id in places if world.may(FaultKind.FAILOVER) else ():
+        parts, failover = ("control", place.part), _FailoverRule(rules, place, segment_id)
+        title = f"{place.part} fails over"
+        yield fault(title, "fail over", parts, parts, failover, makes=["authority_command"])
+
+
+@dataclass(frozen=True, slots=True)
+class _FenceSteps:
+    """The steps of one frontend's fence of one segment."""
+
+    rules: Rules
+    name: str
+    place: LogSlot
+    segment_id: SegmentId
+
+    def steps(self, world: World) -> Iterator[Step]:
+        """Yield the fence's steps in the order in which they happen, then its allowed faults."""
+        name, place = self.name, self.place.part
+        slot = f"{name}/{place}"
+        both, told = (name, slot), (name, slot, "control")
+        free, asked, closed = {slot: is_nothing}, {slot: is_fence_sent}, {slot: is_fence_answered}
+        yield step(
+            f"{name} fences {place}", "fence", both, both, self.send, free, makes=["fences_to_send"]
+        )
+        stored = (slot, place)
+        if not world.has_brokers:
+            yield step(f"{slot} closes", "close", stored, stored, self.deliver, asked, makes=FENCE)
+        yield step(f"{slot} is recorded", "record", told, told, self.seal, closed, makes=RECORD)
+        yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
+        yield step(f"{slot} is late", "wait", both, (name,), self.time_out, free, makes=["wait"])
+        if world.may(FaultKind.DELAY):
+            under_way = {slot: is_not_none}
+            yield fault(
+                f"{slot} is slow", "delay", both, (name,), self.time_out, under_way, makes=["wait"]
+            )
+        if world.may(FaultKind.LOSS):
+            under_way = {slot: is_not_none}
+            yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
+        if world.may(FaultKind.SILENCE):
+            unheard = self.record_unanswered
+            title = f"{slot} is unheard"
+            makes = unanswered_names(*RECORD)
+            yield fault(title, "record unheard", told, told, unheard, closed, makes=makes)
+        if world.may(FaultKind.FAILURE):
+            yield fault(
+                f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
+            )
+
+    def send(self, front: Frontend, _fence: None) -> Outcomes:
+        """[ROL-47] Send or resend the fence of this segment's pending roll, if it is due."""
+        calls = Recorder(self.rules, self.name)
+        marked, rolls = calls.fences_to_send(front, NOW, WINDOW)
+        if not rolls or rolls[0].segment_id != self.segment_id:
+            return ()
+        roll = replace(rolls[0], fence_sent_at=None)
+        guess = self.rules.end_without_fence(front, roll)
+        if guess is not None:
+            label = f"{self.name} takes {guess[0]} for the end of {self.place.part}"
+            return [done(label, (marked, Fence(roll, Closed(*guess))), calls)]
+        was_sent = front.rolling[roll.range_id].fence_sent_at is not None
+        label = f"{self.name} sends the fence of {self.place.part}{' again' if was_sent else ''}"
+        return [done(label, (marked, Fence(roll)), calls)]
+
+    def deliver(self, fence: Fence, held: Hashable) -> Outcomes:
+        """Fence the segment's log at its primary."""
+        calls = Recorder(self.rules, self.name)
+        answered, closed, stored = fence_primary(calls, self.place, fence, held)
+        label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
+        return [done(label, (answered, stored), calls)]
+
+    def seal(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
+        """[ROL-46] Handle a fence's answer that requires a seal at the control plane."""
+        plane = ControlPlane(self.rules, view)
+        recorded, end, calls = self._record_answer(front, fence, plane)
+        if not plane.was_asked:
+            return ()
+        label = f"{self.name} records that {self.place.part} ends at {end}"
+        return [done(label, (recorded, None, plane.view), calls)]
+
+    def record_unanswered(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
+        """Send the seal to the control plane, and lose the command or its answer."""
+        found: list[Outcome] = []
+        for delivery in (Delivery.LOST, Delivery.UNANSWERED):
+            plane = ControlPlane(self.rules, view, delivery)
+            recorded, _, calls = self._record_answer(front, fence, plane)
+            # Compared one by one: a view of unknown integers has no hash.
+            if plane.was_asked and plane.view not in [each.values[-1] for each in found]:
+                label = f"{self.name} seals {self.place.part}, and the command is {delivery.value}"
+                found.append(done(label, (recorded, None, plane.view), calls))
+        return found
+
+    def settle(self, front: Frontend, fence: Fence) -> Outcomes:
+        """[ROL-46] Handle a fence's answer that needs no command, as the view has the seal."""
+        plane = offline_plane(self.rules, front.view)
+        settled, _, calls = self._record_answer(front, fence, plane)
+        if plane.was_asked:
+            return ()
+        label = f"{self.name} hears of its fence of {self.place.part}, which it knows is sealed"
+        return [done(label, (settled, None), calls)]
+
+    def lose(self, fence: Fence) -> Outcomes:
+        """Lose the fence or its answer."""
+        what = "the answer to " if fence.closed else ""
+        return [Outcome(f"{what}{self.name}'s fence of {self.place.part} is lost", (None,))]
+
+    def fail(self, front: Frontend, fence: Fence) -> Outcomes:
+        """[ROL-46] Fail the fence with an error: it never reached the primary."""
+        label = f"{self.name}'s fence of {self.place.part} fails"
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
+
+    def time_out(self, front: Frontend, _fence: Fence | None) -> Outcomes:
+        """Let the frontend's wait for this fence time out, even if the fence is still under way."""
+        range_id = self.segment_id.range_id
+        roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
+        rolling, awaited = front.rolling, front.fencing
+        if roll and roll.segment_id == self.segment_id and roll.fence_sent_at == NOW:
+            rolling = rolling.set(range_id, replace(roll, fence_sent_at=PAST))
+        if fencing and fencing.segment_id == self.segment_id and fencing.sent_at == NOW:
+            awaited = awaited.set(range_id, Fencing(self.segment_id, PAST))
+        if rolling is front.rolling and awaited is front.fencing:
+            return ()
+        label = f"the window of {self.name}'s fence of {self.place.part} passes"
+        calls = Recorder(self.rules, self.name)
+        later = replace(front, rolling=rolling, fencing=awaited)
+        return [done(label, (calls.add("wait", {"range": range_id}, front, later),), calls)]
+
+    def _record_answer(
+        self, front: Frontend, fence: Fence, plane: ControlPlane
+    ) -> tuple[Frontend, Offset, Recorder]:
+        """Run `record_fence` on the fence's answer; return the frontend, end and recorder."""
+        assert fence.closed is not None, "it is recorded once it is answered"
+        end, byte_size = fence.closed
+        calls = Recorder(self.rules, self.name)
+        recorded, _ = calls.record_fence(front, fence.roll, end, byte_size, NOW, plane.tell)
+        return recorded, end, calls
+
+
+def fence_log(
+    calls: Recorder, segment_id: SegmentId, log: Log, **known: object
+) -> tuple[Log, Offset, ByteSize]:
+    """Fence a log and record that event; return the fenced log, its end and its byte size."""
+    after, end, byte_size = calls.rules.fence(log)
+    latch = Latch(end, byte_size)
+    calls.add_outer("store_fence", latch, segment=segment_id, start_offset=log.start, **known)
+    return after, end, byte_size
+
+
+def fence_primary(
+    calls: Recorder, place: LogSlot, fence: Fence, held: Hashable
+) -> tuple[Fence, Closed, Hashable]:
+    """Fence a segment's log at its primary.
+
+    Return the `Fence` with its answer filled in, that answer, and the new value of the state
+    component that holds the log.
+    """
+    segment_id = fence.roll.segment_id
+    copies = place.copies(held, segment_id, fence.roll.start_offset)
+    primary, end, byte_size = fence_log(calls, segment_id, copies.primary)
+    closed, after = Closed(end, byte_size), Copies(primary, copies.majority)
+    return Fence(fence.roll, closed), closed, place.with_copies(held, segment_id, after)
+
+
+@dataclass(frozen=True, slots=True)
+class _AgeSweep:
+    """The rule in which the periodic check of segment ages requests a roll of the head."""
+
+    rules: Rules
+    name: str
+
+    def __call__(self, front: Frontend, view: View) -> Outcomes:
+        """Ask the frontend to roll the segment that the control plane lists as active."""
+        listed = active_segment(metadata_of(view, TOPIC), RANGE)
+        if listed is None:
+            return ()
+        label = f"{self.name} is asked to roll s{listed[0].seq}"
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.request_rolls(front, (listed,)),), calls)]
+
+
+@dataclass(frozen=True, slots=True)
+class _FailoverRule:
+    """The rule that fails over a segment whose primary is presumed dead, rightly or wrongly."""
+
+    rules: Rules
+    place: LogSlot
+    segment_id: SegmentId
+
+    def __call__(self, view: View, held: Hashable) -> Outcomes:
+        """[HEA-8, HEA-9, HEA-10, HEA-11] Fence the followers, and seal the segment at their end."""
+        metadata = metadata_of(view, TOPIC)
+        segment = metadata.segments.get(self.segment_id)
+        if segment is None or segment.state is not State.ACTIVE:
+            return ()
+        copies = self.place.copies(held, self.segment_id, segment.start_offset)
+        majority, end, byte_size = self.rules.fence(copies.majority)
+        _, *live = segment.replica_set
+        answers = {self.segment_id: [FenceAnswer(broker, end, byte_size) for broker in live]}
+        after, calls = view, Recorder(self.rules)
+        for command in self.rules.failover_plan(metadata, live, answers, NOW, ()):
+            after, _ = calls.command_as_other(after, command)
+        label = f"a failover seals {self.place.part} at {end}"
+        return [done(label, (after, Copies(copies.primary, majority)), calls)]

@@ -1,0 +1,87 @@
+"""Builds the searchable model of one run, so that it is shown and saved as any scope is.
+
+Reports, case files and the explorer all work on the result of a search. So a failing random run
+becomes a model in which each state has only one successor. For example, the script with the steps
+"1: f1 produces a0" and "1: goes on, but the batch is lost" has just that path, followed by the
+*audit*, the final check. Searching the model then gives an ordinary counterexample.
+
+Users can write such steps too, so this module also finds the steps that make no sense.
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from functools import partial
+from itertools import takewhile
+
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.checked_model import cluster_model
+from malachi_model.checker.model.malachi.cluster.ordered import OrderedSpace, parse_step
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.state import segment_name
+from malachi_model.checker.model.malachi.cluster.stepping import Stepper
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.random.experiments import unexcused_in
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.random.rule_invariants import laws_in_force, rule_verdicts
+from malachi_model.checker.search.model import Model
+from malachi_model.reference.vnodes import merged
+
+_CACHE_IGNORES = ("unexcused_in",)  # the verdict of a single run is never cached
+
+
+def model_of_run(
+    name: str, script: Script, rules: Rules, tolerance: Tolerance, forbidden: frozenset[str]
+) -> Model:
+    """Return the model of one fixed run, with every invariant that a random run checks.
+
+    `rules` are the protocol's functions, with the repairs that are switched on. `tolerance` pairs
+    each known bug (*hole*) with the invariants that a run may violate once it has hit that bug.
+    Any known bug excuses the invariants of single rules too, unless it is `forbidden`.
+    """
+    known_bugs = frozenset(bug for bug, _invariants in tolerance.holes)
+    stepper = Stepper(replace(script.setup, holes=known_bugs), rules)
+    space = OrderedSpace(script, stepper)
+    # If the user has edited the rules, a known bug must not excuse what that edit has caused.
+    # `unexcused` names the invariants for which this run would get such a wrong excuse.
+    unexcused = unexcused_in(script, rules, tolerance)
+    space.add_verdicts(partial(rule_verdicts, script, rules, unexcused, forbidden=forbidden))
+    tolerance = tolerance.not_tolerating(unexcused)
+    # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
+    in_force = laws_in_force(rules.repairs)
+    of_rules = {name: all_invariants()[name] for name in sorted(in_force)}
+    bounds = script.in_words(faults=0)  # the search adds no fault to those in the steps
+    return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)
+
+
+def impossible_steps(
+    script: Script, rules: Rules, without: Collection[str] = ()
+) -> Iterator[tuple[str, str]]:
+    """Yield each of a script's `steps` whose message or fault cannot happen, with the reason."""
+    player = Player(script, rules, without)
+    for line in script.steps:
+        if not player.broken:
+            player.play(parse_step(line))
+    for step, possible in player.unmet.items():
+        listed = ", ".join(map(repr, possible)) or "no fault"
+        why = f"this step can meet {listed}" if step.faults else "no such message is under way"
+        yield str(step), f"{str(step)!r} does not come about: {why}"
+
+
+def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
+    """Yield each step that damages a majority of a segment's copies, with a message for the user.
+
+    No protocol can recover from that, so the audit could not require liveness.
+    """
+    player = Player(script, rules)
+    for line in takewhile(lambda _: not player.broken, script.steps):
+        before = player.surroundings.damaged
+        player.play(parse_step(line))
+        damaged, listed = player.surroundings.damaged, merged(player.control).segments
+        newly_damaged = {segment_id for segment_id, _ in damaged - before if segment_id in listed}
+        for segment_id in sorted(newly_damaged):
+            replicas = listed[segment_id].replica_set
+            lost = sum((segment_id, broker) in damaged for broker in replicas)
+            if 2 * lost > len(replicas):
+                said = f"{line!r} damages most copies of {segment_name(segment_id)}"
+                yield line, f"{said}, so liveness is not required: set more `replicas`"

@@ -1,0 +1,143 @@
+"""Plays a run again on the recorded rules, which are the last accepted version of the reference.
+
+After an edit, `experiments` asks whether a violation also happens without the edit. The invariants
+and the detectors of known bugs import the reference too, so replacing a few functions is not
+enough. A child process therefore imports the recorded rules in the place of today's, and then
+imports the checker.
+
+The two processes exchange pickles over pipes. For example, the parent sends a `Replay` with a
+failing script, and the child answers with a `Replayed` that names the violated invariants.
+"""
+
+import atexit
+import os
+import pickle
+import subprocess
+import sys
+from contextlib import suppress
+from functools import cache
+from typing import NamedTuple
+
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.calls.todays_rules import OF_TODAY, rules_for_callers
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
+from malachi_model.checker.support.output import complain
+
+PROGRAM = f"""
+import sys
+sys.path[:] = sys.argv[1:]
+from malachi_model.checker.versions.recorded_rules import import_recorded_rules
+import_recorded_rules()
+from {__name__} import serve_replays
+serve_replays()
+"""
+
+
+class Replay(NamedTuple):
+    """A request to play a run again."""
+
+    script: Script
+    repairs: frozenset[str]
+    """With today's callers, only the repairs that Malachi has not adopted."""
+    is_traced: bool
+    """Whether the invariants of the rules are checked too."""
+    without: frozenset[str] = frozenset()
+    """The invariants whose violation does not end the run."""
+
+    def play(self) -> Player:
+        """Play the run on the rules that this process has imported."""
+        rules = rules_for_callers(self.script.callers, self.repairs)
+        player_type = TracedPlayer if self.is_traced else Player
+        return player_type(self.script, rules, self.without).play_script()
+
+
+def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
+    """Return the request to play a script with the repairs that some rules have."""
+    adopted = OF_TODAY if script.callers == "today" else frozenset()
+    return Replay(script, rules.repairs - adopted, is_traced)
+
+
+class Replayed(NamedTuple):
+    """How a run has ended when it was played again."""
+
+    broken: frozenset[str]
+    doubted: frozenset[str]
+    is_same_run: bool
+    """Whether each message and each fault of the script came about."""
+    partial_produces: PartialProduces
+
+
+def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
+    """Play a run on the recorded rules; return None if they cannot play it."""
+    process = _replaying_process(os.getpid())
+    assert process.stdin is not None, "it has a pipe"
+    assert process.stdout is not None, "it has a pipe"
+    try:
+        pickle.dump(replay, process.stdin)
+        process.stdin.flush()
+        answer: Replayed | None = pickle.load(process.stdout)  # noqa: S301 - from our own process
+    except (OSError, EOFError, pickle.UnpicklingError):
+        answer = None  # the checker imports something that the recorded rules lack
+    if answer is None:
+        _warn_once()
+    return answer
+
+
+@cache
+def _warn_once() -> None:
+    """Warn that replays fail. The cache limits this to one warning in each process."""
+    complain(
+        "some runs cannot be replayed on the recorded rules. In those runs, a violation counts as"
+        " a known bug if that bug's repair removes it. `check --record` records the rules again."
+    )
+
+
+@cache
+def _replaying_process(_parent: int) -> subprocess.Popen[bytes]:
+    """Start the child that has the recorded rules, or return the one that is running.
+
+    `_parent` is the caller's process id. As the key of the cache, it gives each fork its own child.
+    """
+    process = subprocess.Popen(  # noqa: S603 - our own program
+        [sys.executable, "-c", PROGRAM, *sys.path],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,  # Ctrl-C is for the command, which still needs answers
+    )
+    atexit.register(_end_process, process)
+    return process
+
+
+def _end_process(process: subprocess.Popen[bytes]) -> None:
+    """Kill the child, and wait for it to end."""
+    process.kill()
+    with suppress(OSError):
+        process.communicate()
+
+
+def serve_replays() -> None:
+    """Answer each `Replay` on standard input with its `Replayed`, or None, until the input ends."""
+    answers, sys.stdout = sys.stdout.buffer, sys.stderr  # a rule may print
+    with suppress(EOFError):
+        while True:
+            request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
+            pickle.dump(_replayed(request), answers)
+            answers.flush()
+
+
+def _replayed(replay: Replay) -> Replayed | None:
+    """Play a run in the child. Return None if the recorded rules cannot play it."""
+    try:
+        player = replay.play()
+    except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer
+        return None
+    return Replayed(
+        player.broken,
+        player.doubted,
+        is_same_run=not player.unmet,
+        partial_produces=partial_produces(player.footprints),
+    )

@@ -1,0 +1,221 @@
+"""Validates the settings of a scope of Malachi: its table `world` in a file of scopes."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import fields
+from itertools import chain
+
+from malachi_model.checker.model.common.generated_scopes import generated_entries
+from malachi_model.checker.model.common.scopes_file import (
+    Table,
+    entry_mistakes,
+    error_at,
+    generated_file,
+    out_of_bounds,
+    read_entries_of,
+    type_mistakes,
+    unknown_words,
+)
+from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
+from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
+
+BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
+BOUNDS_OF_A_SCRIPT = {
+    "frontends": (1, 9),
+    "brokers": (1, 9),
+    "replicas": (1, 9),
+    "vnodes": (1, 2),
+    "window": (1, 999_999),
+    "tick": (0, 999_999),
+    "bits": (1, 3),  # a key is one digit, and the audit needs a key for each range
+    "domains": (0, 9),
+    "roll_at": (0, 999_999),
+    "acts": (0, 99),
+}
+BOUNDS_OF_A_WORLD = {
+    "segments": (1, 99),
+    "batches": (1, 99),
+    "tries": (1, 99),
+    "at_once": (1, 99),
+    "bits": (1, 8),
+    "spares": (0, 1),
+    "budgets": (1, 999_999),
+    "roll_at": (0, 999_999),
+}
+COUNTS = (0, 100)
+"""The bounds of each other number in a table `world`. A search ends only far below the upper."""
+OF_A_SCRIPT: Table = {
+    **{each.name: each.default for each in fields(Script)},
+    "first": [""],
+    "together": [[""]],
+    "last": [""],
+    "unreliable": [""],
+    "anytime": [""],
+    "steps": [""],
+}
+OF_LEFT: Table = {
+    **{each.name: each.default for each in fields(Left)},
+    "keys": [0],
+    "shapes": [[0]],
+    "own": [[0]],
+}
+TABLES: Mapping[str, Table] = {
+    "future": OF_LEFT,
+    "before": OF_LEFT,
+    "troubles": {each.name: each.default for each in fields(Troubles)},
+}
+"""For each sub-table of a scope's settings in `scopes.toml`, the keys that it allows.
+
+Only scopes with a consumer have these sub-tables.
+"""
+OF_A_WORLD: Table = {
+    **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
+    **dict.fromkeys(("like", "retainer", "settles"), ""),
+    **{key: [""] for key in ("sweepers", "kinds", "duties", "idle")},
+    **{key: [0] for key in ("refreshes", "splits", "budgets")},
+    **{key: {} for key in ("restarts", "script", *TABLES)},
+    "batches": [[(0, "")]],
+    "reshapes": [[0]],
+}
+"""The settings of `World` that `scopes.toml` may give, each with a sample value of its type.
+
+Where the sample is a tuple, the setting may have the type of any of its items.
+"""
+MOST_IN_OPEN = 3
+"""The maximum number of frontends in an open search (one that follows no fixed script).
+
+Such a search has names for the records of only this many frontends.
+"""
+
+
+def read_entries() -> Mapping[str, Table]:
+    """Read the table of each listed or generated scope, and validate all but its `network`.
+
+    A scope's script (its list of client and cluster actions) is parsed only later, when its model
+    is built.
+    """
+    entries = read_entries_of("")
+    for name, entry in entries.items():
+        for word, reason in chain(entry_mistakes(entry), malachi_mistakes(entry)):
+            raise error_at(name, word, reason)
+    return {**entries, **generated_entries(read_entries_of(generated_file()))}
+
+
+def malachi_mistakes(entry: Table) -> Iterator[tuple[str, str]]:
+    """Yield (offending word, reason) for each mistake in an entry's table `world`."""
+    world = entry.get("world", {})
+    if "script" in world:
+        yield from type_mistakes(world, BESIDE_A_SCRIPT)
+        yield from type_mistakes(world["script"], OF_A_SCRIPT)
+        yield from out_of_bounds("faults", world.get("faults"), *COUNTS)
+        yield from _script_mistakes(Script(**world["script"]), world.get("faults"))
+        return
+    yield from type_mistakes(world, OF_A_WORLD)
+    for key, examples in TABLES.items():
+        yield from type_mistakes(world.get(key, {}), examples)
+    restarts = world.get("restarts", {})
+    yield from type_mistakes(restarts, dict.fromkeys(restarts, 0))
+    for key, value in world.items():
+        yield from out_of_bounds(key, value, *BOUNDS_OF_A_WORLD.get(key, COUNTS))
+    for key, kind in (("kinds", FaultKind), ("duties", Duty)):
+        named = [str(each).lower() for each in world.get(key, ())]
+        yield from unknown_words(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+
+
+def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
+    """Yield each conflict between a scope's settings, as (offending word, reason)."""
+    if len(world.refreshes) != (count := len(world.frontends)):
+        yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
+    if len(world.frontends) > (most := BOUNDS_OF_A_SCRIPT["frontends"][1]):
+        yield "batches", f"`batches` has a list for each frontend, and there are at most {most}"
+    named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
+    yield from unknown_words("frontend", named, world.frontends)
+    if world.script is None:
+        yield from _feature_conflicts(world)
+        yield from _key_mistakes(world)
+        yield from _range_mistakes(world)
+
+
+def _feature_conflicts(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each setting that excludes another, or lacks one that it needs."""
+    features = {
+        "reshapes": world.is_reshaped,
+        "duties": world.has_brokers,
+        "budgets": world.has_consumer,
+        "like": world.is_calls_only,
+    }
+    chosen = [key for key, is_on in features.items() if is_on]
+    if len(chosen) > 1:
+        yield chosen[0], f"`{chosen[0]}` and `{chosen[1]}` do not go together"
+    for key in TABLES:
+        if getattr(world, key) != getattr(World(), key) and not world.has_consumer:
+            yield key, f"`{key}` needs a consumer: give `future`, and do not empty `budgets`"
+    if world.has_consumer and world.batches:
+        yield "budgets", "with `budgets`, the records come from `future`, and not from `batches`"
+    if not (world.has_consumer or world.frontends):
+        yield "batches", "`batches` needs a list for each frontend, and there has to be one"
+    if world.reads and not world.has_brokers:
+        yield "reads", "`reads` needs `duties`"
+    for name in sorted(world.restarts.keys() - world.readers):
+        yield "restarts", f"{name} cannot restart without a refresh: give it one in `refreshes`"
+
+
+def _key_mistakes(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) if a record's key is no position of the keyspace, where it must be."""
+    last = (1 << world.bits) - 1
+    if any(key > last for key in (*world.before.keys, *world.future.keys)):
+        yield "keys", f"`keys` has to be from 0 to {last}: or raise `bits`"
+    positions = {str(each) for each in range(last + 1)}
+    if world.is_reshaped and not all(positions.issuperset(each) for each in world.batches):
+        yield "batches", f'with `reshapes`, each of `batches` is a key from "0" to "{last}"'
+
+
+def _range_mistakes(world: World) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each split or merge of a range that no other one can have made."""
+    shapes: dict[str, list[tuple[int, ...]]] = {
+        "splits": [(each,) for each in world.splits],
+        "reshapes": [each for each in world.reshapes if each],
+        "shapes": [*world.before.shapes, *world.future.shapes],
+        "own": [*world.before.own, *world.future.own],
+    }
+    last = 2 * (sum(map(len, shapes.values())) - 1)  # each of the others makes at most two ranges
+    for key, listed in shapes.items():
+        for parents in listed:
+            if len(parents) not in {1, 2}:
+                yield key, f"each of `{key}` is one range to split, or two to merge"
+            elif max(parents) > last:
+                yield key, f"`{key}` names r{max(parents)}, which no split or merge makes"
+
+
+def _script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    yield from unknown_words("unreliable part", script.unreliable, UNRELIABLE)
+    for key, words in CHOICES.items():
+        yield from unknown_words(f"choice of {key}", [getattr(script, key)], words)
+    for key, (least, most) in BOUNDS_OF_A_SCRIPT.items():
+        yield from out_of_bounds(key, getattr(script, key), least, most)
+    if script.brokers <= script.replicas // 2:
+        yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
+    if script.steps and (script.first or script.acts or script.anytime or script.unreliable):
+        yield "steps", "`steps` is the entire run: take out all other actions, and `unreliable`"
+    yield from (
+        _open_script_mistakes(script) if script.is_open else _fixed_script_mistakes(script, faults)
+    )
+
+
+def _open_script_mistakes(script: Script) -> Iterator[tuple[str, str]]:
+    """Yield (key, reason) for each setting that an open script may not have."""
+    if script.together or script.last != Script().last:
+        yield "acts", "an open script has `first` alone: take out `together` and `last`"
+    if script.acts and script.frontends > MOST_IN_OPEN:
+        yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
+
+
+def _fixed_script_mistakes(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    if script.anytime:
+        yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
+    if faults and not (script.unreliable and any(script.together)):
+        yield "faults", "no fault can happen: that takes `unreliable`, and actions in `together`"
+    if script.unreliable and faults is None:
+        yield "unreliable", "no fault can happen: say how many may, as in `world.faults = 1`"
+    if not (script.first or any(script.together) or script.last):
+        yield "last", "nothing happens: put an action into `first`, `together` or `last`"

@@ -1,0 +1,168 @@
+"""The runs about policies, racks and load. Most of their work is in the liveness phase."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from malachi_model.checker.model.target.defects.arrangements import BIND
+from malachi_model.checker.model.target.defects.seeding import LIGHT_LOAD, Arrangement, arranged
+from malachi_model.checker.model.target.playing.stage import TOPIC, Stage, kind, small_layout
+from malachi_model.checker.model.target.simulator.actions import Elapse, Stop
+from malachi_model.reference.coordinating import RetentionPolicy
+from malachi_model.reference.target.messages import RetireBroker
+from malachi_model.reference.target.values import Policy
+from malachi_model.spec.commands import CreateTopic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Broker, TopicName
+
+HOUR_MS = 3_600_000
+QUIET_TOPIC = TopicName("u")
+THREE_RACKS = Policy("rack", 3)
+
+
+@arranged(
+    default_policy=Policy(retention=RetentionPolicy(max_age_ms=HOUR_MS)),
+    policies=Map({BIND.policy: Policy()}),
+)
+def paused_coordinator(stage: Stage) -> None:
+    """A coordinator reads a topic and pauses, while the topic gets a policy that keeps all."""
+    stage.produce("a")
+    stage.roll()
+    stage.tick("c1")
+    stage.ask(BIND)
+    stage.do(Elapse(2 * HOUR_MS))
+    stage.tick("c1")
+
+
+@arranged(
+    brokers=4, racks="aabc", default_policy=Policy("rack"), policies=Map({BIND.policy: THREE_RACKS})
+)
+def move_under_an_old_policy(stage: Stage) -> None:
+    """A move away from the only broker of a rack arrives after the topic has come to need it."""
+    stage.produce("a")
+    stage.roll()
+    stage.coordinate(4, suspects=[Broker("b4")], hold=kind("MoveReplica"))
+    stage.ask(BIND)
+    stage.release()
+
+
+@arranged(replace(LIGHT_LOAD, heals_under_load=True))
+def busy_healing(stage: Stage) -> None:
+    """A transfer is lost in a busy cluster, and no second coordinator makes up for that."""
+    stage.do(Stop("c2"))
+
+
+@arranged(replace(LIGHT_LOAD, heals_under_load=True), healing_window=1, healing_patience=1)
+def healing_through_a_small_window(stage: Stage) -> None:
+    """A transfer is lost, while new segments fill the only coordinator's window at each tick."""
+    stage.do(Stop("c2"))
+
+
+@arranged(
+    replace(LIGHT_LOAD, names=(TOPIC, QUIET_TOPIC), heals_under_load=True),
+    healing_window=1,
+    healing_patience=1,
+)
+def healing_beside_a_busy_topic(stage: Stage) -> None:
+    """A copy of the topic u is damaged, while new segments of t fill the window at each tick."""
+    stage.do(Stop("c2"))
+    stage.ask(CreateTopic(QUIET_TOPIC, 1))
+
+
+@arranged(replace(LIGHT_LOAD, adds_a_vnode=True), brokers=4, grace=30)
+def vnode_joins_during_a_grace_period(stage: Stage) -> None:
+    """A broker dies, and its topic moves to a new vnode just before the grace period ends."""
+    stage.do(Stop("c2"))
+    stage.produce("a")
+    stage.roll()
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+
+@arranged(replace(LIGHT_LOAD, serves_a_crowd=True), segment_max_bytes=100)
+def crowd(stage: Stage) -> None:
+    """Several producers compete for one range, and each batch fills a segment."""
+    stage.produce("a")
+
+
+def scattered_producers(stage: Stage) -> None:
+    """Five producers compete for one range, each through any of five frontends."""
+    stage.produce("a")
+
+
+scattered_crowd = Arrangement(
+    replace(
+        small_layout(replicas=1, segment_max_bytes=100),
+        frontends=("f1", "f2", "f3", "f4", "f5"),
+        coordinators=("c1",),
+    ),
+    scattered_producers,
+    # This seed gives the producers a rhythm in which one of them is always a message late.
+    replace(crowd.plan, seed=3, varies_order=True),
+)
+
+
+def _on_unequal_links(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a crowd. The seed decides which links are faster, and when each producer begins."""
+    plan = replace(crowd.plan, seed=seed, varies_order=True)
+    return arranged(plan, replicas=1, segment_max_bytes=100)
+
+
+@_on_unequal_links(seed=27)
+def crowd_with_a_latecomer(stage: Stage) -> None:
+    """A producer at the faster frontend asks for each segment just after it has opened."""
+    stage.do(Stop("c2"))
+
+
+@_on_unequal_links(seed=99)
+def crowd_on_unequal_links(stage: Stage) -> None:
+    """Producers compete for one range, and one frontend's messages always arrive first."""
+    stage.do(Stop("c2"))
+
+
+@arranged(replace(LIGHT_LOAD, retires_brokers=True), brokers=5)
+def retirement_beside_the_dead(stage: Stage) -> None:
+    """Two of five brokers die, and an operator tries to retire the live ones."""
+    for broker in ("b4", "b5"):
+        stage.do(Stop(Broker(broker), is_final=True))
+
+
+@arranged(
+    replace(LIGHT_LOAD, retires_brokers=True), brokers=5, racks="aaabc", default_policy=THREE_RACKS
+)
+def retirement_of_a_rack(stage: Stage) -> None:
+    """An operator tries to retire the only broker of a rack that a policy needs."""
+    stage.produce("a")
+
+
+@arranged(
+    brokers=4, racks="aaab", default_policy=Policy("rack"), policies=Map({BIND.policy: THREE_RACKS})
+)
+def retirement_under_an_unmet_policy(stage: Stage) -> None:
+    """A topic demands three racks, and an operator tries to retire one of the two that exist."""
+    stage.produce("a")
+    stage.roll()
+    stage.ask(BIND)
+    stage.ask(RetireBroker(Broker("b4")))
+
+
+@arranged(brokers=4, racks="abca", default_policy=THREE_RACKS)
+def spare_beside_a_dead_rack(stage: Stage) -> None:
+    """The only broker of one rack dies, and another rack has a spare."""
+    stage.do(Stop(Broker("b3"), is_final=True))
+
+
+def _with_a_false_suspicion(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a run on three racks. The seed decides which nodes suspect the live broker."""
+    plan = replace(LIGHT_LOAD, seed=seed, suspects_a_live_broker=True)
+    return arranged(plan, brokers=4, racks="aabc", grace=2, default_policy=Policy("rack"))
+
+
+@_with_a_false_suspicion(seed=0)
+def frontend_suspects_a_rack(stage: Stage) -> None:
+    """A frontend keeps suspecting the only broker of a rack, which the coordinators reach."""
+    stage.produce("a")
+
+
+@_with_a_false_suspicion(seed=3)
+def coordinators_suspect_a_rack(stage: Stage) -> None:
+    """The coordinators keep suspecting the only broker of a rack, which the frontends reach."""
+    stage.produce("a")

@@ -1,0 +1,57 @@
+"""The invariants of the target protocol by name, with the rule and the sentence of each.
+
+Both are read from the invariant's docstring, which begins as in `[TGT-8] Every record ...`. So the
+reports and the tables of the specification quote the text that stands next to the code.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN, SAFETY_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.message_checker import (
+    each_message_keeps_its_guarantee,
+)
+
+INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS, *OWN.all)
+}
+"""The safety and liveness invariants, by name."""
+ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
+    **INVARIANTS,
+    each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
+}
+CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)", re.DOTALL)
+
+
+class Statement(NamedTuple):
+    """What a docstring says in its first paragraph."""
+
+    clause: str
+    """The id of the first rule that it cites."""
+    sentence: str
+
+
+def statement_in(function: Callable[..., object]) -> Statement:
+    """Return the first rule id and the first paragraph of a function's docstring.
+
+    A docstring that cites no rule is returned whole, with an empty id.
+    """
+    found = CITING.match(function.__doc__ or "")
+    if found is None:
+        return Statement("", function.__doc__ or "")
+    rule_id, text = found.groups()
+    first_paragraph, _, _ = text.partition("\n\n")
+    return Statement(rule_id, " ".join(first_paragraph.split()))
+
+
+def invariant_named(name: str) -> Callable[..., str | None]:
+    """Return any invariant that a run can break, also those that no search checks."""
+    return ALL_INVARIANTS[name]
+
+
+def statement_of(invariant: str) -> Statement:
+    """Return the rule's id and the sentence of an invariant."""
+    clause, sentence = statement_in(invariant_named(invariant))
+    return Statement(clause or "own", sentence or invariant)

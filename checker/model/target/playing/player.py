@@ -1,0 +1,72 @@
+"""Runs a cluster one action at a time, and checks the safety invariants after each action.
+
+Random runs, scripts, saved cases and the explorer all choose their actions differently, and all
+hand them to a `Player`. It stops the run at the first violation, which the code calls a `Breach`.
+"""
+
+from collections import Counter
+
+from malachi_model.checker.model.target.invariants.invariant_checker import Judge
+from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.playing.races import Races
+from malachi_model.checker.model.target.simulator.actions import Action, Ask
+from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
+from malachi_model.checker.model.target.simulator.transport import Network, Played
+from malachi_model.reference.target.messages import Operation
+from malachi_model.reference.target.values import Address, RequestId
+
+
+class BreachError(Exception):
+    """Ends a run at its first violation. `Player.breaches` has the details."""
+
+
+class Player:
+    """Runs actions on a network, and checks the invariants after each step."""
+
+    def __init__(
+        self, layout: Layout, roles: Roles = Roles(), *, judges_messages: bool = False
+    ) -> None:
+        self.network = Network(layout, roles)
+        self.judge = Judge(self.network, judges_messages=judges_messages)
+        self.truth = self.judge.truth
+        self.races = Races(self.network, self.truth)
+        self.losses = self.judge.losses
+        self.played: list[Played] = []
+        self.current: Action | None = None
+        """The action that was begun last. If a role raises, it is not in `played`."""
+        self.breaches: list[Breach] = []
+        self._numbers: Counter[Address] = Counter()
+        """The highest number that each client has given a request."""
+
+    def do(self, action: Action) -> Played:
+        """Run an action that is possible. Raises BreachError if it violates an invariant."""
+        if isinstance(action, Ask):
+            client, number = action.request
+            self._numbers[client] = max(self._numbers[client], number)
+        self.current = action
+        played = self.network.do(action)
+        self.played.append(played)
+        breaches = self.judge.observe(played)
+        self.races.observe(played)
+        if breaches:
+            self.fail(*breaches)
+        return played
+
+    def next_request(self, client: Address) -> RequestId:
+        """Return the id that a client's next request gets."""
+        return RequestId(client, self._numbers[client] + 1)
+
+    def has_asked(self, client: Address) -> bool:
+        """Whether a client has made a request. Its first may have any number from 0 on."""
+        return client in self._numbers
+
+    def ask(self, client: Address, frontend: Address, operation: Operation) -> RequestId:
+        """Let a client send its next request."""
+        request = self.next_request(client)
+        self.do(Ask(request, frontend, operation))
+        return request
+
+    def fail(self, *breaches: Breach) -> None:
+        """End the run with these violations, by raising BreachError."""
+        self.breaches += breaches
+        raise BreachError

@@ -1,0 +1,246 @@
+"""Checks which defects make the proof fail, and searches for real runs that show a failure.
+
+A proof step is refuted if it leads from a state that satisfies all invariants to one that does not.
+A search then looks for a run that reaches such a state, first with small batches and then with
+symbolic integers. If it finds none, the state may be unreachable. The known invariants that exclude
+the state are then named.
+"""
+
+import tomllib
+from collections import ChainMap
+from collections.abc import Collection, Hashable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from importlib.resources import files
+from typing import NamedTuple
+
+from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
+from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.variables import Sent
+from malachi_model.checker.model.malachi.scopes.building import build_model
+from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
+from malachi_model.checker.prove.documented import proving
+from malachi_model.checker.prove.documented.exact_pages import PAGES
+from malachi_model.checker.prove.documented.obligations import invariant_clause, obligations
+from malachi_model.checker.prove.documented.symbolic_search import search_all_integers
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
+from malachi_model.checker.search.report import Limits, Trace
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.producing import encoded_size
+from malachi_model.spec.premises import in_words
+from malachi_model.spec.vocabulary import ByteSize
+
+
+def rules_of(defect: str | None) -> Rules:
+    """Return the rules with the named defect, or the reference's rules for None."""
+    if defect is None:
+        return REFERENCE
+    return with_changes(REFERENCE, FAULTS[defect].changes)
+
+
+def is_covered(defect: str) -> bool:
+    """Return whether the proof covers a defect, judged by its scope and what it changes.
+
+    A defect in which a caller omits an action does not count. It breaks no single step, and shows
+    only in whole runs.
+    """
+    fault = FAULTS[defect]
+    world = settings_named(fault.scope)
+    if world is None or world.has_consumer:
+        return world is not None and not fault.changes.keys().isdisjoint(PAGES)
+    if world.orders or world.script is not None:
+        return False
+    return not (world.is_reshaped or world.has_brokers or world.restarts or world.settles)
+
+
+class Refutation(NamedTuple):
+    """Where the proof fails when a defect is switched on: the step and the invariant."""
+
+    step: str
+    law: str
+    segments: int = 1
+    """The number of segments that is enough to catch the defect."""
+
+
+_DATA = tomllib.loads(
+    files("malachi_model.checker.prove.documented").joinpath("refuted.toml").read_text("utf-8")
+)
+REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
+REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
+KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
+"""For each defect that the proof should catch, the step and the invariant that then fail."""
+
+
+def confirm_refutation(defect: str) -> Refutation | None:
+    """Check that a defect still makes its recorded proof step fail, and return the record.
+
+    Return None if the step no longer fails, or if none is recorded.
+    """
+    known = KNOWN.get(defect)
+    if known is None:
+        return None
+    stage = obligations(rules_of(defect), known.segments)[known.step]
+    judged = proving.prove_obligation(known.step, stage, {known.law}.__contains__).laws.get(
+        known.law
+    )
+    return known if judged is not None and judged.refuted is not None else None
+
+
+MOST_STATES = 20_000
+"""The limit on the states of each search for a run that breaks an invariant."""
+MOST_SYMBOLIC = 2_000
+"""The limit on the states of each search in which batch sizes are symbolic integers."""
+OF_JOURNALS = frozenset({"a_refresh_replays_what_was_commanded_since_the_read"})
+"""The invariants that can be searched only if frontends keep a journal of their commands."""
+STEPS_ONLY = frozenset(
+    {
+        "a_batch_is_planned_below_the_counter",
+        "a_full_head_owes_a_roll",
+        "a_listing_only_grows",
+        "a_plan_tallies_what_it_sends",
+        "a_recorded_seal_has_the_bytes_of_the_answer",
+    }
+)
+"""The auxiliary invariants of the proof that concern a step, and not a state."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """The result of searching for runs that break some invariants."""
+
+    traces: Mapping[str, Trace]
+    """For each invariant, a shortest run that breaks it."""
+    worlds: tuple[tuple[str, int], ...]
+    """The name of each model searched, with the number of states in its longest search."""
+    numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    """For each invariant whose run was found symbolically, the concrete integers of that run."""
+
+
+class _ViolationSearch:
+    """The state of an ongoing search for runs that break a set of invariants."""
+
+    def __init__(self, rules: Rules, laws: Collection[str]) -> None:
+        self.rules = rules
+        self.left = set(laws)
+        self.traces: dict[str, Trace] = {}
+        self.numbers: dict[str, Mapping[str, int]] = {}
+        self.worlds: list[tuple[str, int]] = []
+
+    def search_concrete(self, name: str, bounds: World, most: int) -> None:
+        """Search a scope for runs that break the invariants which have no counterexample yet."""
+        states = 0
+        for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
+            while group:
+                model = model_checking_only(name, bounds, self.rules, group)
+                report = search(model, max_states=most, options=Options(engine="plain"))
+                states = max(states, report.states)
+                if report.trace is None:
+                    break
+                group.remove(self._record_trace(report.trace))
+        if states:
+            self.worlds.append((name, states))
+
+    def search_symbolic(self, name: str, bounds: World, most: int) -> None:
+        """Search like `search_concrete` with batches of any size, if the rules allow that."""
+        states = 0
+        with suppress(NotSymbolicError):
+            while self.left - OF_JOURNALS:
+                model = model_checking_only(name, bounds, self.rules, self.left - OF_JOURNALS)
+                found = search_all_integers(model, Limits(max_states=most))
+                states = max(states, found.report.states)
+                if found.report.trace is None:
+                    break
+                self.numbers[self._record_trace(found.report.trace)] = found.numbers
+        if states:
+            self.worlds.append((f"{name} with unknown integers", states))
+
+    def _record_trace(self, trace: Trace) -> str:
+        """Store a trace and stop searching for its invariant; return the invariant's name."""
+        self.traces[trace.law.name] = trace
+        self.left.remove(trace.law.name)
+        return trace.law.name
+
+
+def search_violating_runs(
+    rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES
+) -> Reach:
+    """Search several scopes for runs that break `laws`, with a limit of `most` states a search."""
+    reaching = _ViolationSearch(rules, laws)
+    worlds = tuple(scopes_to_search(segments))
+    for name, bounds in worlds:
+        reaching.search_concrete(name, bounds, most)
+    for name, bounds in worlds:
+        reaching.search_symbolic(name, bounds, min(most, MOST_SYMBOLIC))
+    return Reach(reaching.traces, tuple(reaching.worlds), reaching.numbers)
+
+
+def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
+    """Yield the name and settings of each scope to search for a counterexample."""
+    names = ("faults", "roll", "race", "age")
+    yield from ((name, settings_by_name()[name]) for name in names)
+    yield "prove", proving.proof_settings(segments)
+
+
+def model_checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
+    """Return the model of a scope, reduced to checking only the invariants `laws`.
+
+    Its frontends keep a journal of their commands only if all of these invariants need it.
+    """
+    model = build_model(name, bounds, rules)
+    parts = dict(model.initial)
+    if not OF_JOURNALS.issuperset(laws):
+        parts = {name: _without_journal(value) for name, value in parts.items()}
+    own = {law.name for law in model.laws} | {law.name for law in model.step_laws}
+    every = [law for law in sorted(laws) if law not in own]
+    names = tuple(parts)
+    return replace(
+        model,
+        initial=parts,
+        laws=(
+            *(law for law in model.laws if law.name in laws),
+            *(_state_invariant(each, names) for each in every if each not in STEPS_ONLY),
+        ),
+        step_laws=(
+            *(law for law in model.step_laws if law.name in laws),
+            *(_step_invariant(each) for each in every if each in STEPS_ONLY),
+        ),
+        goals=(),
+        limits=(),
+    )
+
+
+def _without_journal(value: Hashable) -> Hashable:
+    return replace(value, journal=None) if isinstance(value, Frontend) else value
+
+
+def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
+    """Wrap the prover's named state invariant as a `Law` that reads the variables `parts`."""
+
+    def holds(*values: Hashable) -> bool:
+        return proving.holds_in_state(name, dict(zip(parts, values, strict=True)))
+
+    return Law(name, invariant_clause(name), in_words(name), parts, holds)
+
+
+def _step_invariant(name: str) -> StepLaw:
+    """Wrap the prover's named step invariant as a `StepLaw` of plans, seals and failovers."""
+    rules = {"plan", "open", "record", "record unheard", "fail over"}
+    holds = partial(_holds_in_step, name)
+    return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
+
+
+def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
+    """Return whether all claims of the invariant `law` hold for one step that was taken."""
+    claims = [*proving.offset_and_size_claims(step, before, after, _sent_batch_bytes(step, after))]
+    if "control" in step.writes:
+        claims += proving.state_claims(step, before, after)
+    return all(each.holds() for each in claims if each.law == law)
+
+
+def _sent_batch_bytes(step: Step, after: Parts) -> ByteSize:
+    sent = [value for name in step.writes if isinstance(value := after[name], Sent)]
+    return ByteSize(sum(encoded_size(each) for each in sent[0].dispatch.records) if sent else 0)

@@ -1,0 +1,59 @@
+"""The short form of a counterexample, with which a failed check ends."""
+
+from collections.abc import Iterator
+from textwrap import fill
+
+from malachi_model.checker.model.malachi.guarantees import harm
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.report import LawReport, Trace
+from malachi_model.checker.support.wording import counted
+from malachi_model.spec.clauses import clauses
+
+WIDTH = 100
+"""The line width for sentences and lists of names, in characters."""
+MOST = 4
+"""The most items that the summary lists of each kind, such as other broken invariants.
+
+It also applies to differences from recorded results.
+"""
+
+
+def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") -> str:
+    """Return the line above a counterexample's steps.
+
+    `which` follows the word `run`. `source` names the scope whose counterexample was shrunk to it.
+    """
+    count = counted(len(trace.moves), "step")
+    if scope.script is not None and scope.script.steps:
+        return f"The run{which} has {count}{source and f', shrunk from one in {source}'}:"
+    # A script has acts that do not matter, and the run to a progress goal is only a short one.
+    model = scope.build()
+    is_progress = any(each.name == trace.law.name for each in model.progress)
+    is_shortest = not (scope.script or scope.again or is_progress or model.reduced_search)
+    return f"The {'shortest ' * is_shortest}run{which} has {count}, in {scope.name}:"
+
+
+def broken_lines(scope: Scope, law: LawReport, harm_done: str) -> Iterator[str]:
+    """Yield the lines that name a broken invariant, with its sentence and the harm."""
+    yield f"broken: {law.name} [{law.clause}]"
+    sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
+    # The clause of a promise is only one way to keep it.
+    is_promise = scope.is_target or law.name in harm.INVARIANTS
+    yield wrap_sentence(
+        f"Violated property: {law.sentence}" if is_promise else f"Rule: {sentence}", "  "
+    )
+    yield wrap_sentence(f"Harm: {harm_done}", "  ")
+
+
+def wrap_sentence(text: str, indent: str = "") -> str:
+    """Wrap a sentence with a hanging indent, keeping a command at its end on one line."""
+    first, command, rest = text.partition("malachi-model ")
+    glued = first + f"{command}{rest}".replace(" ", "\0")
+    return fill(
+        glued,
+        WIDTH,
+        initial_indent=indent,
+        subsequent_indent=f"{indent}  ",
+        break_long_words=False,
+        break_on_hyphens=False,
+    ).replace("\0", " ")

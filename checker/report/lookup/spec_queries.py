@@ -1,0 +1,43 @@
+"""Answers a query of `spec` from the rules, the terms of Kafka and Raft, and the manual's text."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from malachi_model.checker.report.lookup.glossary import translation_of
+from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
+from malachi_model.checker.report.lookup.spec_lookup import (
+    LookupResult,
+    UnknownNameError,
+    find,
+    find_all,
+    names,
+)
+
+
+def answer_query(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
+    """Look up names and words. Raises UnknownNameError if neither a rule nor a page has them."""
+    try:
+        return tuple(map(_with_the_manual, find_all(wanted)))
+    except UnknownNameError:
+        parts = " ".join(wanted).split()
+        known = {name.lower() for name in names()}
+        ids = [part for part in parts if part.lower() in known and not part.isalpha()]
+        words = [part for part in parts if part not in ids]
+        kind = "word" if len(words) == 1 else "words"
+        searched = _with_the_manual(LookupResult(" ".join(words), kind, "", ()))
+        if not searched.text:
+            raise
+        return (*map(find, ids), searched)
+
+
+def _with_the_manual(found: LookupResult) -> LookupResult:
+    """Add what the manual says about ordinary words. Other results stay as they are."""
+    if found.kind not in {"noun", "word", "words"}:
+        return found
+    paragraphs = [found.text] if found.text else []
+    for label, text in translation_of(subject_of(found.name)):
+        paragraphs.append(f"**{label[0].upper()}{label[1:]}:** {text}")
+    if found.kind != "noun" and (passages := search_manual(found.name)):
+        paragraphs.append("The best matches in the manual:")
+        paragraphs += [f"- {passage.place}: {passage.excerpt}" for passage in passages]
+    return replace(found, text="\n\n".join(paragraphs))

@@ -1,0 +1,327 @@
+"""The text of `findings`: the overview of Malachi's bugs, the plan of repairs, and each hole."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from textwrap import fill
+
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    FIRST,
+    FIXED,
+    HOLES,
+    NOT_FIRST,
+    Bug,
+    source_of,
+)
+from malachi_model.checker.model.malachi.bugs.plan import (
+    AFTERWARDS,
+    PLAN,
+    PlannedRepair,
+    earlier_fixes,
+    planned_repairs,
+)
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole
+from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS, Assumption
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
+from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test
+from malachi_model.checker.report.malachi.bugs.fix_reports import fix_facts, recommendation
+
+WIDTH = 100
+COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
+FIX_FIRST = (
+    "Fix these five first. We ranked them by harm, by how easily they are triggered, and by the"
+    " size of the fix."
+)
+FIRST_WERE_TRIED = (
+    "Each of the five has a test that failed without its fix A and passed with it. The tests"
+    " ran on a shortened copy of Malachi's functions, and not in a checkout."
+)
+LEGEND = (
+    'The evidence is "run" if we reproduced the bug on Malachi\'s modules with imitated servers,'
+    ' "read" if we found it in the source, and "modelled" if only our model shows it. A language'
+    " model read the source, at several commits, and chose the order. On running nodes of v0.7.8 we"
+    " also saw split-ids, and with caveats expired-range and blank-primary. For short-set, those"
+    " nodes showed a segment with two of its three replicas, but no loss."
+)
+NO_REPAIR = "We know no complete fix."
+SUBJECTS: Mapping[str, Bug | Hole] = {
+    **BUGS,
+    **{it.name: it for it in HOLES if it.name not in BUGS},
+}
+"""Malachi's bugs and then the other holes, by name."""
+NEW_COMMANDS = (
+    "A repair that changes `Metadata` changes a Raft state machine, so it needs a new machine"
+    " version."
+)
+
+
+def assumed_findings() -> dict[str, Assumption]:
+    """Map each finding that occurs only if an assumption is violated to that assumption."""
+    known = {each.name: each for each in ASSUMPTIONS}
+    return {finding: known[name] for finding, name in ASSUMED.items()}
+
+
+def bug_count_sentence() -> str:
+    """Return a sentence that counts Malachi's bugs."""
+    holes = sum(each.hole is not None for each in BUGS.values())
+    hiding = sum(each.hides for each in BUGS.values())
+    unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
+    return (
+        f"The Malachi source that we read has {len(BUGS)} known bugs: {holes} are design flaws,"
+        f" {hiding} can lose or hide records, {unrepaired} have no repair."
+    )
+
+
+def bug_row(bug: Bug) -> tuple[str, ...]:
+    """Return a bug's cells in the table. Its repair is the step of the plan that closes it."""
+    repair = "a local fix" if bug.fix else "none"
+    if bug.repairs:
+        repair = f"step {PLAN[bug.repairs[-1]].number}"
+    return bug.name, bug.harm, bug.trigger, bug.evidence, repair
+
+
+def table_lines(bugs: Iterable[Bug], last_column: str) -> Iterator[str]:
+    """Yield a table with a row for each bug, and the columns up to the named one."""
+    rows = [row[: COLUMNS.index(last_column) + 1] for row in (COLUMNS, *map(bug_row, bugs))]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def evidence_sentences() -> str:
+    """Return how many of the bugs have each kind of evidence."""
+    counts = Counter(bug.evidence for bug in BUGS.values())
+    return (
+        f"A language model chose the order. Of all the bugs, {counts['run']} were reproduced on a"
+        f" shortened copy of Malachi's modules, {counts['read']} were read in its source, and"
+        f" {counts['modelled']} show only in our model."
+    )
+
+
+def brief_lines() -> Iterator[str]:
+    """Yield one screen: the bugs to fix first, the names of the others, and where to read more."""
+    yield fill(f"{bug_count_sentence()} Fix these five first:", WIDTH)
+    yield from ("", *table_lines([BUGS[name] for name in FIRST], "trigger"), "")
+    yield fill(evidence_sentences(), WIDTH)
+    others = [name for name in BUGS if name not in FIRST]
+    names = f"The other {len(others)}, the worst first: {', '.join(others)}."
+    yield from (fill(names, WIDTH, break_on_hyphens=False), "")
+    yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
+    yield "The larger fixes, in order:         malachi-model findings --plan"
+    yield "Every bug, and why these five:      malachi-model findings --all"
+
+
+def overview_lines() -> Iterator[str]:
+    """Yield the bugs to fix first, then a table of the others, and the commands that say more."""
+    yield fill(bug_count_sentence(), WIDTH)
+    yield fill(FIX_FIRST, WIDTH)
+    for rank, (name, reason) in enumerate(FIRST.items(), 1):
+        bug = BUGS[name]
+        facts = {
+            "Harm": bug.seen_as,
+            "Trigger": f"{bug.trigger.capitalize()}.",
+            "Fix A": f"In {line_in_words(bug, bug.fix_in)}: {smallest_fix(bug)}",
+            "Recommended": recommendation(bug, recorded().results),
+            "Why this rank": reason,
+        }
+        yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
+    yield from ("", fill(f"{FIRST_WERE_TRIED} {NOT_FIRST}", WIDTH, break_on_hyphens=False))
+
+    others = [each for each in BUGS.values() if each.name not in FIRST]
+    yield from ("", f"The other {len(others)} bugs, the worst first:")
+    # The last column, the step of the plan, means nothing to a reader who has not seen the plan.
+    yield from table_lines(others, "evidence")
+    yield from ("", fill(LEGEND, WIDTH, break_on_hyphens=False), "")
+    yield f"A report to file, with its test: malachi-model findings {next(iter(FIRST))} --issue"
+    yield "The larger fixes, in order:      malachi-model findings --plan"
+
+
+def line_in_words(bug: Bug, place: str) -> str:
+    """Format one of a bug's places with its file, its line and the commit that was read."""
+    file, commit = source_of(place)
+    return f"`{place}` ({file}:{bug.lines[place]} at {commit[:8]})"
+
+
+def place_in_words(place: str) -> str:
+    """Format the name of a Malachi function with its file and the commit that was read."""
+    file, commit = source_of(place)
+    return f"`{place}` ({file} at {commit[:8]})"
+
+
+def model_commands(bug: Bug) -> list[str]:
+    """Return the commands that show the model's runs of a bug that is no hole, if it has any."""
+    commands = [f"check {each}:callers=today" for each in bug.scripts]
+    if bug.finding or bug.model_run:
+        commands.append(f"findings {bug.finding or bug.name}")
+    return commands
+
+
+def smallest_fix(bug: Bug) -> str:
+    """Return the smallest change that we know against a bug. It may leave a part of the bug."""
+    return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+
+
+def larger_fix(bug: Bug) -> str:
+    """Return the repairs that close all of a bug, or nothing if they are its smallest fix."""
+    if not (bug.instead and bug.repairs):
+        return ""
+    own = [step for step in planned_repairs(bug) if step.name in bug.repairs]
+    sentences = [
+        f"The repair `{step.name}` changes {_code_list(step.places)}. {step.change}"
+        f" Its running cost, safety aside: {step.cost}."
+        for step in own
+    ]
+    before = [f"the fix of {each.name}" for each in earlier_fixes(bug)]
+    before += [f"the repair `{step.name}`" for step in planned_repairs(bug) if step not in own]
+    if before:
+        sentences.append(
+            f"This builds on {', then '.join(before)}, which `malachi-model findings --plan`"
+            " describes."
+        )
+    return " ".join(sentences)
+
+
+def _code_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{each}`" for each in names)
+
+
+def _facts_of_bug(bug: Bug) -> dict[str, str]:
+    """Return the paragraphs that describe one of Malachi's bugs, by heading."""
+    hole = bug.hole
+    places = [f"{line_in_words(bug, place)}: {fault}" for place, fault in bug.places.items()]
+    where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
+    commands = ", ".join(model_commands(bug))
+    facts = {
+        "What happens": hole.way if hole else "",
+        "A user sees": bug.seen_as,
+        "Trigger": bug.needs,
+        **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
+        "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
+        **{f"Location {number}": text for number, text in enumerate(places, 1)},
+        "Fix A": where + smallest_fix(bug),
+        "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
+        **fix_facts(bug, recorded().results),
+        "Its test": reach_of_test(bug),
+        "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
+        "On v0.7.8": bug.on_nodes,
+        "Scenarios": ", ".join(bug.scenarios),
+        "In the model": f"It has no run, because {bug.no_run}." if bug.no_run else commands,
+    }
+    return {heading: text for heading, text in facts.items() if text}
+
+
+def facts_of(subject: Bug | Hole) -> dict[str, str]:
+    """Return the paragraphs that describe a bug or a hole, keyed by their headings."""
+    if isinstance(subject, Bug):
+        return _facts_of_bug(subject)
+    return {
+        "In Malachi": f"It is {status_of(subject).in_words}.",
+        "What happens": subject.way,
+        "A user sees": subject.seen_as,
+        "The repair": subject.closed_by,
+    }
+
+
+def finding_lines(subject: Bug | Hole) -> dict[str, str]:
+    """Map each finding of a bug or hole to a line on its status in today's Malachi."""
+    hole = subject.hole if isinstance(subject, Bug) else subject
+    if hole is None:
+        return {}
+    lines = {}
+    for status in sorted(map(STATUSES.__getitem__, hole.variants), key=lambda it: it.rank):
+        mark = f"[{status.verdict}, {status.evidence}] {hole.variants[status.finding]}"
+        lines[status.finding] = mark if status.is_reachable else f"{mark}. Today {status.note}"
+    return lines
+
+
+def description_lines(
+    subject: Bug | Hole, *, has_findings: bool = True, is_run_below: bool = False
+) -> Iterator[str]:
+    """Yield the text on a bug or a hole, and by default a line for each of its findings.
+
+    With `is_run_below`, the text points at the run that follows it, and not at a command.
+    """
+    facts = facts_of(subject)
+    if is_run_below:
+        facts["In the model"] = "Its run is below."
+    yield f"{subject.name}: {subject.title}"
+    yield from fact_lines(facts)
+    for place, (name, text) in enumerate(finding_lines(subject).items() if has_findings else ()):
+        yield hanging_paragraph(f"{'' if place else 'Counterexamples':<16}{name:<5}", text)
+
+
+def all_descriptions() -> Iterator[str]:
+    """Yield the full text on each bug, each other hole, and each finding that is no hole."""
+    for bug in BUGS.values():
+        yield from ("", *description_lines(bug))
+    yield from ("", "These design flaws are fixed in Malachi, or no caller triggers them:")
+    for hole in (each for each in HOLES if each.name not in BUGS):
+        yield from ("", *description_lines(hole))
+    yield from ("", "These deviations of an older broker are fixed:")
+    yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
+    yield from (
+        "",
+        "These are not design flaws. Each needs an assumption to fail (`assumptions NAME`):",
+    )
+    for finding, each in assumed_findings().items():
+        today = each.in_malachi and f". In Malachi, {each.in_malachi}"
+        yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}{today}")
+    yield ""
+    yield "To see a counterexample: findings F6. Where we looked for bugs: findings --places"
+
+
+def plan_lines() -> Iterator[str]:
+    """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
+    yield fill(
+        "These are the complete repairs for Malachi, in the order in which to adopt them. Most bugs"
+        " also have a smaller fix, which `findings NAME` describes. Each repair depends only"
+        " on earlier ones, but release the first four together: fetch-topic alone makes"
+        " stale-end easier to trigger. We checked them on the model, but they have never run in"
+        " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
+        f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
+        WIDTH,
+    )
+    yield from ("", "First the local fixes, which need nothing else:")
+    for bug in (each for each in BUGS.values() if each.fix):
+        places = ", ".join(line_in_words(bug, place) for place in bug.places)
+        tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
+        facts = {"Where": places, "Change": bug.fix, "Turns green": tests or "no test"}
+        yield from ("", bug.name, *fact_lines(facts))
+    yield from ("", "Then the repairs of the protocol:")
+    for step in PLAN.values():
+        yield from ("", f"{step.heading} ({REPAIRS[step.name].clause})")
+        yield from fact_lines(facts_of_step(step))
+    left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
+    yield from (
+        "",
+        fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
+        f"No step fixes these bugs: {left}.",
+    )
+
+
+def facts_of_step(step: PlannedRepair) -> dict[str, str]:
+    """Return the paragraphs that describe a step of the plan, by heading."""
+    later = [it.name for it in BUGS.values() if step in planned_repairs(it)]
+    has_switch = any(STATUSES[each].switch == step.name for each in step.tests)
+    tests = " ".join(f"--only finding:{each}" for each in step.tests)
+    return {
+        "Where": ", ".join(map(place_in_words, step.places)),
+        "Change": " ".join([*(f"First fix {each}." for each in step.after), step.change]),
+        "Cost": step.cost,
+        "Closes": ", ".join(step.closes) or f"no bug in full; it is needed for {', '.join(later)}",
+        "Turns green": (f"mix test {tests}" if tests else "no test")
+        + (", once its switch in holes_helper.exs is on" if has_switch else ""),
+    }
+
+
+def fact_lines(facts: Mapping[str, str]) -> Iterator[str]:
+    """Yield a wrapped paragraph for each fact, with its heading on the left."""
+    return (hanging_paragraph(f"{heading:<16}", text) for heading, text in facts.items())
+
+
+def hanging_paragraph(heading: str, text: str) -> str:
+    """Return a wrapped paragraph with its heading in a column on the left."""
+    first = f"   {heading}"
+    indent = " " * len(first)
+    return fill(text, WIDTH, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)

@@ -1,0 +1,237 @@
+"""A report on one of Malachi's bugs in Markdown, with the sections of Malachi's issue template.
+
+Its reader knows Malachi and not this project, so the report uses none of the model's notation. The
+model's run of a bug, which `findings NAME` prints and draws, is at the end of this module.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from shlex import quote
+from textwrap import dedent, fill
+
+from malachi_model.checker.model.malachi.bugs.bugs import FIRST, REPOSITORY, Bug, source_of
+from malachi_model.checker.model.malachi.bugs.plan import planned_repairs
+from malachi_model.checker.model.malachi.bugs.today import Status, status_of
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.fixes.fix_options import (
+    change_sets_of,
+    options_of,
+    why_unsafe,
+)
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
+from malachi_model.checker.report.malachi.bugs import stories
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
+    NEW_COMMANDS,
+    NO_REPAIR,
+    WIDTH,
+    larger_fix,
+    model_commands,
+    smallest_fix,
+)
+from malachi_model.checker.report.malachi.bugs.bug_tests import (
+    reach_of_test,
+    server_test,
+    server_test_name,
+)
+from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
+from malachi_model.checker.report.malachi.bugs.explanations import explain_finding
+from malachi_model.checker.report.malachi.bugs.fix_reports import (
+    cases_in_words,
+    option_verdict,
+    pull_request_sentences,
+    recommendation,
+    what_was_tried,
+)
+from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER, exunit_test
+from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.malachi.runs.notation import script_text
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import sequence_svg
+from malachi_model.checker.search.report import Trace
+
+ONE_NODE = "`f1` and `b1` are one node."
+WHAT_RAN = {
+    "run": "We reproduced the bug on a copy of Malachi's `Broker` and `Metadata`, with imitated"
+    " servers and stores.",
+    "read": "We have not run the code that triggers the bug in today's Malachi.",
+    "modelled": "We ran no code of Malachi, and did not trace the steps through its source.",
+}
+
+
+def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
+    """Return the report on a bug. For a hole, `run` is the run of its main finding."""
+    blocks = [
+        f"# {bug.title}",
+        "## Context",
+        *_context_paragraphs(bug),
+        "### What was run, and what only read",
+        _bullets(_evidence_sentences(bug)),
+        "## Plan",
+        *_fix_options(bug),
+        "## Risks and open questions",
+        _bullets(_risk_sentences(bug)),
+        "## Verification",
+        reach_of_test(bug),
+        *_test_paragraphs(bug, run),
+        *_model_paragraphs(bug),
+        *_fix_check_paragraphs(bug),
+        "## PR",
+        *("**Branch**", _code_block(f"fix/{bug.name}")),
+        *("**Description**", _code_block(_description(bug))),
+    ]
+    return "\n\n".join(blocks)
+
+
+def _description(bug: Bug) -> str:
+    """Return the description of the pull request that fixes a bug."""
+    title = f"Fix: {bug.title[0].lower()}{bug.title[1:]}."
+    body = " ".join(pull_request_sentences(bug, recorded().results))
+    return f"{title}\n\n{fill(body, WIDTH, break_on_hyphens=False)}"
+
+
+def _code_block(text: str, language: str = "") -> str:
+    return f"```{language}\n{text.strip()}\n```"
+
+
+def _bullets(sentences: Iterator[str]) -> str:
+    return "\n".join(f"- {each}" for each in sentences)
+
+
+def _source_link(bug: Bug, place: str) -> str:
+    """Return Markdown that names a place of a bug, and links its line at the commit we read."""
+    file, commit = source_of(place)
+    line = bug.lines[place]
+    address = f"{REPOSITORY}/blob/{commit}/{file}#L{line}"
+    return f"`{place}`, [{file}:{line} at {commit[:8]}]({address})"
+
+
+def _context_paragraphs(bug: Bug) -> Iterator[str]:
+    """Yield the paragraphs on what users see of a bug, where its code is, and what triggers it."""
+    yield f"**{bug.seen_as}**"
+    if bug.upstream:
+        yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
+    yield "### Location"
+    yield _bullets(f"{_source_link(bug, place)}. {fault}" for place, fault in bug.places.items())
+    yield from ("### Trigger", bug.needs, "For example:")
+    yield "\n".join(f"{number}. {step}" for number, step in enumerate(bug.steps, 1))
+
+
+def _evidence_sentences(bug: Bug) -> Iterator[str]:
+    """Yield what was run, what was read and what was not tried for a bug."""
+    yield (
+        "A language model read these functions and their callers at the linked commits, and counted"
+        " the line numbers."
+    )
+    if bug.name in FIRST:
+        yield "We ran the test below, without and with fix A, on a shortened copy of that code."
+    # The trial of a bug in `FIRST` did run the code that triggers it.
+    if bug.name not in FIRST or bug.evidence == "run":
+        yield WHAT_RAN[bug.evidence]
+    if bug.on_nodes:
+        yield f"We tried it on running nodes of v0.7.8, with a few lines changed. {bug.on_nodes}"
+    yield f"We have not tried a running cluster{' of a later version' if bug.on_nodes else ''}."
+
+
+def _fix_options(bug: Bug) -> Iterator[str]:
+    """Yield the ways to deal with a bug as lettered paragraphs, the smallest first."""
+    smallest = f"The smallest fix, in `{bug.fix_in}`." if bug.fix_in else "A workaround."
+    options = [(smallest, smallest_fix(bug))]
+    if bug.unrepaired:
+        options.append(("A change of design.", f"{NO_REPAIR} {bug.unrepaired}"))
+    elif larger := larger_fix(bug):
+        options.append(("A larger fix.", larger))
+    results = recorded().results
+    unsafe = [it.letter for it in options_of(bug) if it.changes and results[it.alone].harms]
+    if cases := cases_in_words(bug):
+        yield cases
+    for option, (heading, text) in zip(options_of(bug), options, strict=True):
+        warning = " Unsafe alone." if option.letter in unsafe else ""
+        yield f"**{option.letter}. {heading}{warning}** {text}"
+        yield f"*In our model.* {option_verdict(option, results, has_ids=False)}"
+    if reason := why_unsafe(bug):
+        yield f"*Why {' and '.join(unsafe)} {'are' if unsafe[1:] else 'is'} unsafe alone.* {reason}"
+    last_letter = "ABC"[len(options)]
+    yield f"**{last_letter}. Do nothing.** That costs no work, and leaves this: {bug.harm}."
+    yield f"Recommendation: {recommendation(bug, results)}"
+    if tried := what_was_tried(bug, results, has_ids=False):
+        yield tried
+
+
+def _risk_sentences(bug: Bug) -> Iterator[str]:
+    """Yield what is assumed in a bug's report, and what its fixes could break."""
+    yield from [bug.doubt] if bug.doubt else ()
+    if len({source_of(place)[1] for place in bug.places}) > 1:
+        yield "We read these files at different commits, and not as one tree."
+    if bug.name in FIRST:
+        yield "Fix A has not run against today's test suite, and we did not measure its cost."
+    else:
+        yield "We derived option A from the source, and have not tried it on Malachi's code."
+    if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):
+        yield f"{NEW_COMMANDS} That applies to option {'B' if larger_fix(bug) else 'A'}."
+
+
+def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
+    """Yield a bug's test, if it has one, and how to run it."""
+    if test := server_test(bug):
+        path = f"test/malachi/{server_test_name(bug)}"
+        yield f"Save it as `{path}`, and run `mix test {path}`:"
+        yield _code_block(test, "elixir")
+    elif bug.hole and run and (status := status_of(bug.hole)).promise:
+        yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
+        yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
+        write = f"malachi-model findings {status.finding} --exunit test/holes"
+        yield _code_block(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
+    elif bug.scenarios:
+        yield "In a checkout of Malachi, these commands set up the test and run it:"
+        commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]
+        yield _code_block("\n".join(f"malachi-model conform {each}" for each in commands), "sh")
+
+
+def _model_paragraphs(bug: Bug) -> Iterator[str]:
+    """Yield the commands that show a bug in the model."""
+    if commands := [f"findings {bug.name}"] if bug.hole else model_commands(bug):
+        yield "Our model checker shows the bug in a model of Malachi:"
+        yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
+
+
+def _fix_check_paragraphs(bug: Bug) -> Iterator[str]:
+    """Yield the command that checks a bug's options, and what its verdict means."""
+    if change_sets_of([bug]):
+        yield (
+            "This command repeats our check of the options, alone and with what they need first,"
+            " and prints a run of each unsafe one. Its PASS means that the results are those in"
+            " this report, and not that every option is safe:"
+        )
+        yield _code_block(f"malachi-model findings {bug.name} --fixes", "sh")
+
+
+def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
+    """Return a finding's harmful run in display form, with its steps, legend and diagram."""
+    finding = next(each for each in FINDINGS if each.name == status.finding)
+    record = replace(expectation_of(finding), scope=status.scope, build=lambda: run.model)
+    return stories.displayed_run(explain_finding(finding), record, run.trace)
+
+
+def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
+    """Yield the text of a finding's run as today's Malachi makes the calls, step by step."""
+    shown = _displayed_run(status, run)
+    yield f"The shortest run in our model of Malachi's callers. {ONE_NODE}"
+    yield from (fill(each, WIDTH) for each in shown.legend)
+    for number, (label, _) in enumerate(shown.steps, 1):
+        yield f"{number}. {label}"
+        yield from (f"     {line}" for line in shown.message_lines(number))
+    yield f"This violates the property: {run.trace.law.sentence}"
+
+
+def model_run_lines(bug: Bug, trace: Trace) -> Iterator[str]:
+    """Yield the text of a bug's `model_run`. Its lines are numbered by the script."""
+    yield "Its run in the model, which does the same with all repairs:"
+    yield from (script_text(move.label) for move in trace.moves)
+    yield f"This violates the property: {trace.law.sentence}"
+    yield f"See it again: malachi-model check {quote(bug.model_run)}"
+
+
+def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
+    """Return a finding's harmful run as a sequence diagram in SVG."""
+    scene = _displayed_run(status, run).scene
+    assert scene is not None, "a displayed counterexample has a diagram"
+    return sequence_svg(scene, title, [f"This violates the property: {run.trace.law.sentence}"])

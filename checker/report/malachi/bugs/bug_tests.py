@@ -1,0 +1,60 @@
+"""Says which test a bug's report offers, and whether that test can see the bug's smallest fix.
+
+A test can see a fix only if it runs the module that the fix changes. There are three kinds of test:
+
+- A file in `exunit/server_tests/` starts Malachi's own `BrokerServer` and stores.
+- A test that `findings --exunit` generates runs a few of Malachi's modules, and imitates the rest.
+- A conformance scenario calls Malachi's `Broker` through an adapter.
+"""
+
+from importlib.resources import files
+
+from malachi_model.checker.model.malachi.bugs.bugs import FIRST, Bug
+from malachi_model.checker.model.malachi.bugs.today import status_of
+from malachi_model.checker.report.malachi import exunit
+from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
+
+RUN_BY_GENERATED_TESTS = {"Broker", "Metadata", "ReplicatedMetadata"}
+RUN_BY_SCENARIOS = {"Broker"}
+TRIED = (
+    "It failed at its last assertion without that fix, and passed with it. We ran it on a shortened"
+    " copy of the functions on its path, with stand-ins for Raft and the stores, so its setup may"
+    " need adjusting in a checkout."
+)
+
+
+def server_test_name(bug: Bug) -> str:
+    """Return the file name of a bug's test against Malachi's own servers."""
+    return f"{bug.name.replace('-', '_')}_test.exs"
+
+
+def server_test(bug: Bug) -> str:
+    """Return the text of a bug's test against Malachi's own servers, or nothing if it has none."""
+    path = files(exunit) / "server_tests" / server_test_name(bug)
+    if not path.is_file():
+        return ""
+    return version_guard(path.name, "BrokerServer") + path.read_text("utf-8")
+
+
+def reach_of_test(bug: Bug) -> str:
+    """Return a paragraph on whether a bug's test can see its smallest fix, and what we tried."""
+    module = bug.fix_in.partition(".")[0]
+    if server_test(bug):
+        tried = TRIED if bug.name in FIRST else "We wrote it from the source, and never ran it."
+        return f"The test runs Malachi's own `{module}`, so it can see the smallest fix. {tried}"
+    if bug.hole and status_of(bug.hole).promise:
+        subject, modules = "The test", RUN_BY_GENERATED_TESTS
+    elif bug.scenarios:
+        subject, modules = "The conformance test", RUN_BY_SCENARIOS
+    else:
+        return "We have no test for this bug. A regression test has to perform the numbered steps."
+    if module in modules:
+        return (
+            f"{subject} runs Malachi's own `{module}`, so it can see the smallest fix. We have not"
+            " run it with that fix."
+        )
+    return (
+        f"{subject} cannot see the smallest fix, because it only imitates `{module}`. It shows the"
+        " bug, but will still fail after that fix. A regression test has to perform the numbered"
+        f" steps on the real `{module}`."
+    )

@@ -1,0 +1,214 @@
+"""Collects the facts that explain an invariant, a defect or a finding."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache, partial
+from inspect import getsourcefile, getsourcelines, unwrap
+from pathlib import Path
+
+from malachi_model.checker.model.malachi.bugs.bugs import bug_shown_by
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, hole_of, repair_in_words
+from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding, Remedy
+from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
+from malachi_model.checker.model.scopes.counts import is_claimed
+from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.report.lookup import citations
+from malachi_model.checker.report.lookup.citations import SourcePlace, first_paragraph
+from malachi_model.checker.report.lookup.spec_lookup import properties
+from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
+from malachi_model.spec.clauses import Clause, clauses, sentence_of
+
+
+@dataclass(frozen=True, slots=True)
+class KnownInvariant:
+    """The name, clause and description of an invariant that can be explained."""
+
+    name: str
+    clause: str
+    sentence: str
+    at: SourcePlace | None = None
+    """The source location, if the invariant is defined with its scopes and not in `spec.laws`."""
+
+    @property
+    def scopes(self) -> tuple[str, ...]:
+        """The names of the scopes in which this invariant is checked."""
+        return tuple(
+            scope for scope, judges in _invariants_by_scope().items() if self.name in judges
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The facts that explain one invariant, defect or finding."""
+
+    kind: str
+    """`law`, `defect` or `finding`."""
+    name: str
+    title: str
+    words: str
+    """A one-sentence description."""
+    law: KnownInvariant
+    facts: tuple[tuple[str, str], ...] = ()
+    """Further facts, as pairs of a short label and a text."""
+    grounds: tuple[tuple[str, str], ...] = ()
+    """For a finding, each step of its run with the clauses and assumptions that permit it."""
+    changed: tuple[SourcePlace, ...] = ()
+    """The source locations of the functions that a defect puts in place of the correct ones."""
+    shown_by: Defect | Finding | None = None
+    """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
+
+    @property
+    def clause(self) -> Clause | None:
+        """The clause that the invariant checks."""
+        return next((each for each in clauses() if each.id == self.law.clause), None)
+
+    @property
+    def properties(self) -> tuple[tuple[str, str], ...]:
+        """The properties in `spec/properties.md` that the clause supports, as (id, sentence)."""
+        known, clause = properties(), self.clause
+        named = () if clause is None else clause.properties
+        return tuple((each, known[each]) for each in named if each in known)
+
+    @property
+    def code(self) -> tuple[SourcePlace, ...]:
+        """The functions that implement the clause: in the reference, or else in its callers."""
+        return citations.implementers(self.law.clause)
+
+    @property
+    def law_at(self) -> SourcePlace | None:
+        """The source location of the invariant."""
+        return citations.place_of_invariant(self.law.name) or self.law.at
+
+
+def explain_defect(defect: Defect) -> Explanation:
+    """Return the explanation of a defect."""
+    return Explanation(
+        kind="defect",
+        name=defect.name,
+        title=defect.title,
+        words=defect.change,
+        law=_invariant_of(defect, defect.caught_by),
+        changed=tuple(replacement_places(defect)),
+        shown_by=defect,
+    )
+
+
+def explain_finding(finding: Finding) -> Explanation:
+    """Return the explanation of a finding."""
+    return Explanation(
+        kind="finding",
+        name=finding.name,
+        title=finding.title,
+        words=finding.meaning,
+        law=_invariant_of(finding, finding.law),
+        facts=tuple(finding_facts(finding)),
+        grounds=tuple(step_justifications(finding)),
+        shown_by=finding,
+    )
+
+
+def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
+    """Yield the facts about a finding, as pairs of a label and a text."""
+    yield "mode", finding.mode
+    if (status := STATUSES.get(finding.name)) is not None:
+        again = (
+            f". To search it as Malachi's code makes the calls: malachi-model check {status.scope}"
+        )
+        yield "today", status.in_words + (again if status.scope else "")
+    if (cause := hole_of(finding.name)) is not None:
+        yield "cause", f"{cause.title} (the known bug {cause.name}: {', '.join(cause.variants)})"
+    if (name := ASSUMED.get(finding.name)) is not None:
+        yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
+        if (bug := bug_shown_by(finding.name)) is not None:
+            yield "today", f"Malachi breaks that assumption: malachi-model findings {bug.name}"
+    if finding.seen_as:
+        yield "seen as", finding.seen_as
+    yield from (("assumes", each) for each in finding.assumes)
+    if cause is not None:
+        yield from (("repair", repair_in_words(each)) for each in cause.repairs)
+    elif finding.remedy is not None:
+        yield from remedy_facts(finding.remedy)
+
+
+def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
+    """Yield (`step N`, text) for each step of a finding: the clauses and assumptions it needs."""
+    for number, ground in enumerate(finding.grounds(), 1):
+        said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
+        said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]
+        yield f"step {number}", " ".join(said)
+
+
+def remedy_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) pairs on a remedy: its rule, what it changes and what stays broken."""
+    yield "closed by", remedy.rule
+    for clause in remedy.amends:
+        yield "which changes", f"{clause}: {sentence_of(clause)}"
+    for each in remedy.gives_up:
+        yield "which breaks", f"{each.law}: {each.reason}"
+    for each in remedy.leaves:
+        yield "which leaves", f"{each.law} broken: {each.reason}"
+
+
+def heading_of(name: str, title: str) -> str:
+    """Return a heading such as `D09 SEAL-KEEPS-MAX`. A lower-case name is left out."""
+    return title if name.islower() else f"{name} {title}"
+
+
+@cache
+def searched_invariants() -> Mapping[str, KnownInvariant]:
+    """Return by name every invariant that a search checks.
+
+    This includes plausible but false invariants, which are checked only for a finding.
+    """
+    judges = {name: law for each in _invariants_by_scope().values() for name, law in each.items()}
+    found = {name: _known_invariant(law) for name, law in judges.items()}
+    return found | {
+        each.law: _invariant_of(each, each.law) for each in FINDINGS if each.law not in found
+    }
+
+
+@cache
+def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | ProgressGoal]]:
+    """Map the name of each scope to the invariants and progress goals that it claims, by name."""
+    return {
+        scope.name: {it.name: it for it in all_checks(scope.build()) if is_claimed(scope, it.name)}
+        for scope in SCOPES
+    }
+
+
+def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
+    """Return the named invariant from the model of a defect or a finding."""
+    return next(_known_invariant(law) for law in all_checks(breaker.build()) if law.name == name)
+
+
+def _known_invariant(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
+    """Convert an invariant or a progress goal of a model to a `KnownInvariant`."""
+    at = None if citations.place_of_invariant(law.name) else place_of(predicate_of(law))
+    return KnownInvariant(law.name, law.clause, law.sentence, at)
+
+
+def predicate_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
+    """Return the predicate of an invariant or of a progress goal."""
+    return law.reached if isinstance(law, ProgressGoal) else law.holds
+
+
+def replacement_places(defect: Defect) -> Iterator[SourcePlace]:
+    """Yield the source location of each function that a defect puts in place of a correct one."""
+    for function in dict.fromkeys(defect.changes.values()):
+        place = place_of(function) if callable(function) else None
+        if place is not None:
+            yield place
+
+
+def place_of(function: Callable[..., object]) -> SourcePlace | None:
+    """Return the source location of a function, or None if it has no source file."""
+    plain = unwrap(function.func if isinstance(function, partial) else function)
+    file = getsourcefile(plain) if callable(plain) and hasattr(plain, "__code__") else None
+    if file is None:
+        return None
+    module = plain.__module__.removeprefix("malachi_model.").split(".")
+    shown = "/".join([*module[:-1], Path(file).name])
+    lines, first = getsourcelines(plain)
+    begins = next((at for at, line in enumerate(lines) if line.lstrip().startswith("def ")), 0)
+    return SourcePlace(shown, first + begins, plain.__name__, first_paragraph(plain.__doc__ or ""))

@@ -1,0 +1,483 @@
+"""Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from itertools import pairwise
+from textwrap import wrap
+from typing import TYPE_CHECKING, NamedTuple
+
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.report.malachi.bugs.expectations import (
+    ExpectedSearch,
+    expectation_of,
+    scope_of,
+)
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    Explanation,
+    explain_defect,
+    explain_finding,
+    heading_of,
+)
+from malachi_model.checker.report.malachi.runs import sequence_diagrams
+from malachi_model.checker.report.malachi.runs.counterexamples import (
+    displayed_trace,
+    printed_trace,
+    trace_json,
+)
+from malachi_model.checker.report.malachi.runs.modes import mode_in_words
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
+    SequenceDiagram,
+    diagram_of_steps,
+)
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.differences import differences, shown
+from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.checker.support.wording import FOREVER, step_lines
+
+UNBROKEN = "No seeded defect or known bug violates it. Only its unit tests do (tests/spec)."
+
+
+DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
+
+WIDTH = 110
+"""The line width for the facts of an explanation, in characters."""
+
+
+class FieldChange(NamedTuple):
+    """A field of the state that a step changed, with its old and new value."""
+
+    place: str
+    before: str
+    after: str
+
+
+@dataclass(frozen=True, slots=True)
+class DisplayedRun:
+    """A counterexample prepared for display, as a list of steps and as a diagram."""
+
+    words: str = ""
+    """A caption that names the defect or finding and its scope."""
+    steps: tuple[tuple[str, tuple[FieldChange, ...]], ...] = ()
+    loop: int | None = None
+    """If the counterexample ends in an endless loop, the number of steps before that loop."""
+    remark: str = ""
+    """A remark on how the run continues, if the invariant alone does not explain it."""
+    diagram: str = ""
+    again: str = ""
+    trace: Mapping[str, object] | None = None
+    legend: tuple[str, ...] = ()
+    """The paragraphs above the steps: what happened, and what the names mean."""
+    scene: SequenceDiagram | None = None
+
+    def message_lines(self, number: int) -> list[str]:
+        """Return the lines on the messages and marks of step `number`, counted from 1."""
+        if self.scene is None:
+            return []
+        step = self.scene.steps[number - 1]
+        return [*step.lines(), *step.mark]
+
+
+def heading(found: Explanation) -> str:
+    """Return the heading of an explanation: its name and its title."""
+    return f"{found.name} {found.title}".strip()
+
+
+def facts_before_run(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that precede the run: what is required, or what goes wrong."""
+    if found.kind == "law":
+        yield "the invariant", found.words + _location_suffix(found)
+        yield from _clause_fact(found)
+    else:
+        yield "the defect" if found.kind == "defect" else "what goes wrong", found.words
+        yield from (("what users see", said) for what, said in found.facts if what == "seen as")
+
+
+def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that follow the run: the cause, the rule and the code."""
+    if found.kind != "law":
+        for what, said in found.facts:
+            if what != "seen as":
+                yield what, mode_in_words(said) if what == "mode" else said
+        yield "it violates", f"{found.law.name} [{found.law.clause}]{_location_suffix(found)}"
+        yield from _clause_fact(found)
+    for name, sentence in found.properties:
+        yield "the property", f"{name}: {sentence}"
+    for place in found.code:
+        yield "the code", f"{place.text()}: {place.said}"
+    if not found.code:
+        yield "the code", "no single function: several functions implement the rule together"
+    if found.kind == "law":
+        yield from found.facts
+    for place in found.changed:
+        is_told = place.said.lower() == f"{found.words}.".lower()
+        yield "changed code", place.text() if is_told else f"{place.text()}: {place.said}"
+
+
+def _location_suffix(found: Explanation) -> str:
+    """Return the invariant's ` (file:line)`, or an empty string if it is unknown."""
+    return "" if found.law_at is None else f" ({found.law_at.file}:{found.law_at.line})"
+
+
+def _clause_fact(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pair for the invariant's clause, if it has one."""
+    if (clause := found.clause) is not None:
+        yield "the rule", f"{clause.id} {clause.title}: {clause.sentence}"
+
+
+def sections_after_run(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
+    """Yield the tables that follow the run, each as a title and its (label, text) pairs."""
+    yield "Background", list(facts_after_run(found))
+    if found.grounds:
+        yield "Why the protocol allows each step", found.grounds
+
+
+def plain_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield an explanation as lines of plain text, with columns aligned by spaces."""
+    yield from plain_facts(heading(found), list(facts_before_run(found)))
+    yield ""
+    yield from _plain_run_lines(found, told)
+    for title, said in sections_after_run(found):
+        yield from ("", *plain_facts(f"{title}:", said))
+    if told.steps:
+        yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
+
+
+def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample as lines of plain text, or a notice that there is none."""
+    if not told.steps:
+        yield UNBROKEN
+        return
+    yield f"{told.words}:"
+    yield from (line for each in told.legend for line in wrap_text(each, WIDTH))
+    details = [
+        [f"  {line}" for line in (*told.message_lines(number), *change_lines(rows))]
+        for number, (_, rows) in enumerate(told.steps, 1)
+    ]
+    yield from step_lines([phrase for phrase, _ in told.steps], details, loop=told.loop, width=1)
+    if told.remark:
+        yield told.remark
+    yield f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield f"See it again: {told.again}"
+
+
+def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Yield a title, and below it labelled facts in two aligned columns."""
+    yield title
+    width = max(len(what) for what, _ in said)
+    for what, text in said:
+        # A rule's explanation has paragraphs and list items, each of which begins a new line.
+        paragraphs = [line for line in text.splitlines() if line.strip()] or [""]
+        first, *more = [line for each in paragraphs for line in wrap_text(each, WIDTH - width)]
+        yield f"  {what:<{width}}  {first}"
+        yield from (f"  {'':<{width}}  {line}" for line in more)
+
+
+def wrap_text(text: str, width: int) -> list[str]:
+    """Wrap a string to `width` columns, breaking only at whitespace."""
+    return wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
+
+
+def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
+    """Yield the aligned lines of a table of the fields that a step changed."""
+    if not rows:
+        yield "nothing changes"
+        return
+    place, before = (max(len(row[at]) for row in rows) for at in (0, 1))
+    for row in rows:
+        yield f"{row.place:<{place}}  {row.before:<{before}}  ->  {row.after}"
+
+
+def markdown(found: Explanation, told: DisplayedRun) -> str:
+    """Return an explanation and its counterexample as a Markdown page."""
+    return "\n".join(_markdown_page_lines(found, told)) + "\n"
+
+
+def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
+    """Yield a Markdown heading, and below it a table of labelled facts."""
+    yield from (f"{'#' * level} {escape_cell(title)}", "", "| | |", "| --- | --- |")
+    yield from (f"| {what} | {escape_cell(text)} |" for what, text in said)
+
+
+def _markdown_page_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    yield from markdown_facts(heading(found), facts_before_run(found))
+    yield ""
+    yield from _markdown_run_lines(found, told)
+    for title, said in sections_after_run(found):
+        yield from ("", *markdown_facts(title, said, level=2))
+
+
+def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
+    """Yield a counterexample and its diagram as Markdown, or a notice that there is none."""
+    if not told.steps:
+        yield UNBROKEN
+        return
+    yield f"{told.words}:"
+    for paragraph in told.legend:
+        yield from ("", escape_cell(paragraph))
+    for number, (phrase, rows) in enumerate(told.steps, 1):
+        yield ""
+        if told.loop == number - 1:
+            yield FOREVER
+            yield ""
+        yield f"{number}. {escape_cell(phrase)}"
+        if lines := told.message_lines(number):
+            yield from ("", *(f"    {line}" for line in ("```text", *lines, "```")))
+        if rows:
+            yield ""
+            yield "    | part | before | after |"
+            yield "    | --- | --- | --- |"
+        for row in rows:
+            yield f"    | {' | '.join(map(escape_cell, row))} |"
+    yield ""
+    if told.remark:
+        yield told.remark
+        yield ""
+    yield (
+        f"This violates `{found.law.name}` [{found.law.clause}]: {escape_cell(found.law.sentence)}"
+    )
+    yield ""
+    yield "```mermaid"
+    yield told.diagram.rstrip("\n")
+    yield "```"
+    yield ""
+    yield f"See it again: `{told.again}`"
+
+
+def escape_cell(text: str) -> str:
+    """Escape a string for a Markdown table cell."""
+    plain_text = text.replace("\\", "\\\\").replace("|", "\\|").replace("<", "&lt;")
+    return plain_text.replace("*", "\\*").replace("_", "\\_")
+
+
+def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
+    """Prepare a counterexample for display: its steps and its sequence diagram."""
+    scope, law = scope_of(record), trace.law
+    story = record.story(trace)
+    scene = diagram_of_steps(tuple(story.run.steps), story.model.name)
+    opening = " ".join(["What happened:", *story.opening()])
+    scene = replace(scene, opening=opening)
+    changes = step_changes(printed_trace(scope, trace))
+    notes = [f"breaks {law.name} [{law.clause}]"]
+    notes += (
+        [] if trace.loop is None else [f"from step {trace.loop + 1} on, the steps repeat for ever"]
+    )
+    example = f"An example that violates it: {heading_of(record.name, record.title)}"
+    caption = example if found.kind == "law" else "The shortest run"
+    # `defects` shows a fault in its own scope, where it may break another invariant.
+    is_listed = record.kind != "defect" or found.shown_by in DEFECTS
+    again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
+    return DisplayedRun(
+        words=f"{caption}, in the scope {record.scope}",
+        steps=tuple((step.label, rows) for step, rows in zip(scene.steps, changes, strict=True)),
+        loop=trace.loop,
+        remark=trace.remark,
+        diagram=sequence_diagrams.sequence_mermaid(scene, notes),
+        again=f"malachi-model {again}",
+        trace=trace_json(displayed_trace(scope, trace)),
+        legend=(opening, story.legend(story.step_lines())),
+        scene=scene,
+    )
+
+
+def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
+    """Return an explanation and its counterexample as one JSON object."""
+    clause, law_at = found.clause, found.law_at
+    return {
+        "kind": found.kind,
+        "name": found.name,
+        "title": found.title,
+        "words": found.words,
+        "law": {
+            "name": found.law.name,
+            "clause": found.law.clause,
+            "sentence": found.law.sentence,
+            "at": None if law_at is None else f"{law_at.file}:{law_at.line}",
+            "scopes": list(found.law.scopes),
+        },
+        "clause": None
+        if clause is None
+        else {"id": clause.id, "title": clause.title, "sentence": clause.sentence},
+        "properties": [{"id": one, "sentence": said} for one, said in found.properties],
+        "code": [asdict(place) for place in found.code],
+        "changed": [asdict(place) for place in found.changed],
+        "facts": [{"what": what, "said": said} for what, said in (*found.facts, *found.grounds)],
+        "shown_by": None if found.shown_by is None else found.shown_by.name,
+        "trace": told.trace,
+        "diagram": told.diagram,
+    }
+
+
+def step_changes(trace: Trace) -> Iterator[tuple[FieldChange, ...]]:
+    """Yield for each step of a trace a row for each field that it changed."""
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    for before, after in pairwise(states):
+        changed = (each for name in before for each in differences(before[name], after[name], name))
+        changes = (
+            FieldChange(each.path, shown(each.before), shown(each.after)) for each in changed
+        )
+        yield tuple(changes)
+
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+
+def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
+    """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
+    from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
+    from rich.text import Text  # noqa: PLC0415 - slow to import
+
+    yield Text(title, style="bold")
+    table = Table(show_header=False, box=None, pad_edge=False)
+    for what, text in said:
+        table.add_row(Text(what, style="dim"), Text(text))
+    yield table
+
+
+def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
+    """Yield an explanation as Rich renderables, with tables, for a terminal."""
+    from rich.text import Text  # noqa: PLC0415 - not needed in a pipe, and slow to import
+
+    yield from rich_facts(heading(found), facts_before_run(found))
+    yield ""
+    yield from _rich_run(found, told)
+    for title, said in sections_after_run(found):
+        yield from ("", *rich_facts(title, said))
+    if told.steps:
+        yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
+
+
+def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
+    """Yield a counterexample as Rich renderables."""
+    # Only here: a pipe needs none of it, and it is slow to import.
+    from rich.padding import Padding  # noqa: PLC0415 - slow to import
+    from rich.table import Table  # noqa: PLC0415 - slow to import
+    from rich.text import Text  # noqa: PLC0415 - slow to import
+
+    if not told.steps:
+        yield Text(UNBROKEN)
+        return
+    yield Text(f"{told.words}:")
+    yield from (Text(each, style="dim") for each in told.legend)
+    for number, (phrase, rows) in enumerate(told.steps, 1):
+        if told.loop == number - 1:
+            yield Text(FOREVER)
+        yield Text(f"{number}. {phrase}", style="bold")
+        yield from (Padding(Text(line), (0, 0, 0, 3)) for line in told.message_lines(number))
+        changed = Table("part", "before", "after")
+        for row in rows:
+            changed.add_row(*map(Text, row))
+        yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))
+    if told.remark:
+        yield Text(told.remark)
+    broken = f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield Text(broken, style="bold red")
+    yield Text(f"See it again: {told.again}")
+
+
+@dataclass(frozen=True, slots=True)
+class FieldRow:
+    """One row of a state table: a field and its value."""
+
+    place: str
+    now: str
+    before: str | None = None
+    """The value before the step; None if the step did not change it."""
+
+
+@dataclass(frozen=True, slots=True)
+class StateTables:
+    """All states of a trace, as tables of fields and values."""
+
+    states: tuple[tuple[FieldRow, ...], ...]
+    """One table per state, the initial one first.
+
+    All have the same rows: the fields that some step changes.
+    """
+    still: tuple[FieldRow, ...]
+    """The fields of the state that keep their value during the whole trace."""
+
+
+def state_tables(trace: Trace) -> StateTables:
+    """Return the states of a trace as tables of fields and values.
+
+    The trace's states must already be in display form, as `printed_trace` returns them.
+    """
+    moves = (move.parts for move in trace.moves)
+    states = [field_texts(parts) for parts in (trace.initial, *moves)]
+    # In some worlds a place is there only for a while.
+    places = list(dict.fromkeys(place for state in states for place in state))
+    moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]
+    first = tuple(FieldRow(place, states[0].get(place, "")) for place in moving)
+    later = (tuple(field_rows(moving, *ends)) for ends in pairwise(states))
+    still = (FieldRow(place, states[0][place]) for place in places if place not in moving)
+    return StateTables((first, *later), tuple(still))
+
+
+def field_texts(parts: Parts) -> dict[str, str]:
+    """Return each field of a state as a string."""
+    return {name: shown(value) for name, value in parts.items()}
+
+
+def field_rows(
+    places: list[str], before: dict[str, str], after: dict[str, str]
+) -> Iterator[FieldRow]:
+    """Yield a table row for each field, with its new value and its old one if it changed."""
+    for place in places:
+        old, new = before.get(place, ""), after.get(place, "")
+        yield FieldRow(place, new, None if old == new else old)
+
+
+@dataclass(frozen=True, slots=True)
+class Story:
+    """An explanation with its counterexample, ready for a page of the site."""
+
+    found: Explanation
+    told: DisplayedRun
+    svg: str
+    tables: StateTables
+    trace: Trace
+
+    @property
+    def record(self) -> ExpectedSearch:
+        """The search that gave the counterexample, with the result that is recorded for it."""
+        return expected_search_for(self.found)
+
+
+def all_explanations() -> tuple[Explanation, ...]:
+    """Return the explanations of all defects and all findings."""
+    return (*map(explain_defect, DEFECTS), *map(explain_finding, FINDINGS))
+
+
+def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
+    """Search in parallel for each explanation's counterexample; yield each ready for display."""
+    for index, made in map_in_workers(_search_story, chosen, workers):
+        yield Story(chosen[index], *made)
+
+
+def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, Trace]:
+    """Search for an explanation's counterexample; return its display forms and its trace."""
+    trace = search(expected_search_for(found).build()).trace
+    assert trace is not None, f"{found.name} is pinned to a trace"
+    story = build_story(found, trace)
+    return story.told, story.svg, story.tables, trace
+
+
+def build_story(found: Explanation, trace: Trace) -> Story:
+    """Return an explanation with its known counterexample as text, diagram and tables."""
+    record = expected_search_for(found)
+    notes = [f"The run violates {trace.law.clause}: {trace.law.sentence}"]
+    notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on, the steps repeat."]
+    told = displayed_run(found, record, trace)
+    assert told.scene is not None, "a displayed counterexample has a diagram"
+    svg = sequence_diagrams.sequence_svg(told.scene, f"{record.name} {record.title}", notes)
+    return Story(found, told, svg, state_tables(printed_trace(scope_of(record), trace)), trace)
+
+
+def expected_search_for(found: Explanation) -> ExpectedSearch:
+    """Return the `ExpectedSearch` whose counterexample an explanation shows."""
+    assert found.shown_by is not None, f"{found.name} shows itself"
+    return expectation_of(found.shown_by)

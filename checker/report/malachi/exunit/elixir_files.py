@@ -1,0 +1,97 @@
+"""Generates the files of `findings --exunit`: a test file for each hole, and `holes_helper.exs`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.resources import files
+from textwrap import indent, wrap
+
+from malachi_model.checker.model.malachi.bugs.bugs import HOLES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole, repair_in_words
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.report.malachi.exunit.elixir_steps import body_lines, elixir_term
+from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
+
+HELPER = "holes_helper.exs"
+WIDTH = 98
+"""The maximum line length of the generated Elixir, which is that of `mix format`."""
+SEEN_AS = {each.name: each.seen_as for each in FINDINGS}
+IMITATED = {
+    "recover-with-refresh": "BrokerServer",
+    "fence-primary": "the heal coordinator",
+    "keep-latch": "the stores",
+    "write-back": "BrokerServer",
+    "confirm-end": "BrokerServer",
+}
+"""Maps each fix that `holes_helper.exs` can switch on to the Malachi code that needs it.
+
+These fixes belong in code that the helper only imitates, such as `BrokerServer`.
+"""
+
+
+def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
+    """Return the text of each generated ExUnit file, by file name.
+
+    `runs` holds the shortest run of each finding that has a `promise` in `today.toml`.
+    """
+    found = {
+        f"{hole.name.replace('-', '_')}_test.exs": _test_file_text(hole, tested)
+        for hole in HOLES
+        if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
+    }
+    helper = files(__package__).joinpath(HELPER).read_text("utf-8")
+    return found | {HELPER: version_guard(HELPER, "Broker") + helper}
+
+
+def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
+    module = hole.name.title().replace("-", "")
+    origin = (
+        "Written by `malachi-model findings --exunit`. Each test fails on the code we read, and"
+        " passes once the bug is fixed."
+    )
+    lines = [
+        *_comment_lines(0, f"{hole.title}.", origin),
+        f'Code.require_file("{HELPER}", __DIR__)',
+        "",
+        f"defmodule Malachi.Holes.{module}Test do",
+        "  use ExUnit.Case, async: true",
+        "",
+        "  import Malachi.Holes",
+        *(line for status, run in tested for line in ("", *_test_lines(hole, status, run))),
+        "end",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
+    """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
+    note = f"It is {status.in_words}. More: `malachi-model findings {status.finding}`."
+    repairs = (f"Repair {repair_in_words(each)}" for each in status.repairs)
+    said = [f"A user sees: {SEEN_AS[status.finding]}.", note, *repairs]
+    if status.switch:
+        fix = "That fix" if status.switch in status.repairs else "Another fix"
+        said.append(
+            f"{fix} lies in {IMITATED[status.switch]}, which {HELPER} imitates, so this test"
+            f' cannot see it. Once it is made, turn on the switch "{status.switch}" there.'
+        )
+    yield from _comment_lines(2, *said)
+    yield from exunit_test(status, run, hole.name)
+
+
+def exunit_test(status: Status, run: HarmfulRun, hole: str) -> Iterator[str]:
+    """Yield one finding's ExUnit test with its tag, indented as in a module."""
+    yield f"  @tag finding: {elixir_term(status.finding)}"
+    yield f"  test {elixir_term(status.promise)} do"
+    lines = list(body_lines(run, hole))
+    for line, before in zip(lines, ["", *lines], strict=False):
+        if line or before:
+            yield indent(line, "    ")
+    yield "  end"
+
+
+def _comment_lines(depth: int, *paragraphs: str) -> Iterator[str]:
+    """Yield paragraphs as a wrapped Elixir comment, indented by `depth`."""
+    mark = f"{' ' * depth}# "
+    for at, each in enumerate(paragraphs):
+        yield from [mark.rstrip()] if at else ()
+        yield from (mark + line for line in wrap(each, WIDTH - len(mark), break_on_hyphens=False))

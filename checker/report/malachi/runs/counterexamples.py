@@ -1,0 +1,180 @@
+"""Outputs a counterexample as text, as JSON, or as files.
+
+There are three files: a case that replays it, its states, and the calls that a tested frontend
+would get.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.malachi_stories import (
+    RunStory,
+    first_run_lines,
+    story_of_scope,
+)
+from malachi_model.checker.report.malachi.runs.marked_steps import MarkedRun
+from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
+from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.differences import diff_lines
+from malachi_model.checker.support.output import complain, replace_file
+from malachi_model.checker.support.wording import step_lines
+from malachi_model.checker.versions.edits import edited_definitions
+from malachi_model.spec.clauses import clauses
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.cases.case_types import Setup
+    from malachi_model.checker.model.cases.exporting import ExportedRun
+
+
+def format_trace(trace: Trace, command: str | None = None, steps: Sequence[ShownStep] = ()) -> str:
+    """Format a trace as text that ends with the broken invariant and any rerun `command`.
+
+    `steps` has the messages of each step, if they are known.
+    """
+    return "\n".join(_trace_lines(trace, command, steps or steps_without_messages(trace)))
+
+
+def steps_without_messages(trace: Trace) -> list[ShownStep]:
+    """Return the steps of a trace with their labels only."""
+    return [ShownStep(label_text(move.label, trace.initial)) for move in trace.moves]
+
+
+def _trace_lines(
+    trace: Trace,
+    command: str | None,
+    steps: Sequence[ShownStep],
+    unchanged: Sequence[str] = ("nothing changes",),
+) -> Iterator[str]:
+    """Yield each step with its messages and changes, and then the invariant that breaks."""
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    details = [
+        [f"  {line}" for line in (*step.lines(), *(diff_lines(before, after) or unchanged))]
+        for step, (before, after) in zip(steps, pairwise(states), strict=True)
+    ]
+    yield from step_lines([step.label for step in steps], details, loop=trace.loop)
+    if trace.remark:
+        yield trace.remark
+    yield _violation_line(trace)
+    if command is not None:
+        yield f"See it again: {command}"
+
+
+def displayed_trace(scope: Scope, trace: Trace) -> Trace:
+    """Return a trace with each state converted to the scope's display form."""
+    moves = tuple(replace(move, parts=scope.show(move.parts)) for move in trace.moves)
+    return replace(trace, initial=scope.show(trace.initial), moves=moves)
+
+
+def printed_trace(scope: Scope, trace: Trace) -> Trace:
+    """Return a trace with its states in the notation of reports, which is not that of JSON."""
+    return displayed_trace(replace(scope, show=partial(state_text, show=scope.show)), trace)
+
+
+def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
+    """Format a counterexample as text, with the clause of its invariant and a rerun command.
+
+    Pass `steps` if the scope's own model cannot replay the trace, as after a symbolic search.
+    """
+    if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
+        shown = displayed_trace(scope, trace)
+        lines = _trace_lines(shown, None, steps_without_messages(trace), ())
+        return _with_clause([*first_run_lines(scope, trace), *lines], trace, command)
+    if steps:
+        return story_report(RunStory(scope, scope.build(), trace, MarkedRun(steps)), command)
+    return story_report(story_of_scope(scope, trace, edited_definitions()), command)
+
+
+def story_report(story: RunStory, command: str, harm: str = "") -> str:
+    """Format a story as text, with the clause of its invariant and a rerun command."""
+    return _with_clause([*story.lines(harm), _violation_line(story.trace)], story.trace, command)
+
+
+def _violation_line(trace: Trace) -> str:
+    where = "This violates" if trace.moves else "The initial state violates"
+    return f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
+
+
+def _with_clause(lines: Sequence[str], trace: Trace, command: str) -> str:
+    told = "\n".join(lines)
+    clause = next((each for each in clauses() if each.id == trace.law.clause), None)
+    said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
+    return f"{told}{said}\nSee it again: {command}"
+
+
+def trace_json(trace: Trace) -> dict[str, object]:
+    """Return a counterexample as JSON: its steps, their changes and the broken invariant."""
+    before = trace.initial
+    steps: list[dict[str, object]] = []
+    for move in trace.moves:
+        changed = list(diff_lines(before, move.parts))
+        steps.append({"step": move.step, "label": move.label, "changes": changed})
+        before = move.parts
+    law = trace.law
+    broken = {"name": law.name, "clause": law.clause, "sentence": law.sentence}
+    content: dict[str, object] = {"steps": steps, "law": broken}
+    if trace.loop is not None:
+        content["loop"] = trace.loop
+    if trace.remark:
+        content["remark"] = trace.remark
+    return content
+
+
+UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class SavedTrace:
+    """A counterexample to be saved, with the model and the scope in which it was found."""
+
+    name: str
+    """The counterexample's name. Its first word is used to name the files."""
+    about: str
+    world: "Setup"
+    model: Model
+    scope: Scope
+    trace: Trace
+
+
+def save_trace(folder: Path, kept: SavedTrace) -> None:
+    """Write a counterexample to a folder in each file format that applies to it."""
+    from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
+
+    stem = safe_file_stem(kept.name.split(" ", 1)[0])
+    case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
+    replace_file(folder / f"{stem}.toml", case_to_toml(case))
+    exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
+    save_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
+
+
+def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
+    """Write a counterexample's states, and if possible its case and its calls, to files.
+
+    Warn if replaying the calls leads to other states than the trace has. The calls are made without
+    any seeded defect, so they show the replies of a correct frontend.
+    """
+    replace_file(folder / f"{stem}.itf.json", exported.states)
+    if exported.case is not None:
+        replace_file(folder / f"{stem}.calls.toml", exported.case)
+    if exported.calls is None:
+        complain(f"{stem} is not written as calls: {exported.why_not}")
+        return
+    replace_file(folder / f"{stem}.jsonl", exported.calls)
+    if exported.departs_at is not None and not has_defect:
+        complain(
+            f"{stem}.jsonl: from step {exported.departs_at} on, no calls reach the same states"
+        )
+
+
+def safe_file_stem(name: str) -> str:
+    """Convert a name to a file name, without extension, that is valid on any file system."""
+    return UNSAFE.sub("-", name).strip("-.") or "case"

@@ -1,0 +1,1 @@
+"""Tells a failing run of the target protocol as a story, as JSON or as a sequence diagram."""

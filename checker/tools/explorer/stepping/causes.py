@@ -1,0 +1,58 @@
+"""Names the rule behind a violation in a run of the documented or repaired protocol.
+
+An invariant cites the rule that states a property, and every node may have obeyed that rule. The
+cause lies elsewhere: in the rule that a seeded defect changes, in an assumption that was switched
+off, or, for a known bug, in a rule that the documented protocol lacks.
+"""
+
+import re
+
+from malachi_model.checker.model.cases.case_types import Violated
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole, hole_of
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import (
+    Assumption,
+    assumption_named,
+)
+from malachi_model.checker.model.malachi.counterexamples.findings import Finding, finding_named
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.tools.explorer.stepping.screen_types import (
+    Cause,
+    cause_citing,
+    defect_cause,
+)
+from malachi_model.checker.tools.explorer.stepping.stages import Path
+from malachi_model.checker.tools.explorer.stepping.subjects import evidence_named
+
+
+def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
+    """Return why a run under the rules named `rule` has a violation, or None if that is unknown."""
+    known = finding_named(violation.finding.partition(" ")[0]) if violation.finding else None
+    match known or evidence_named(rule):
+        case Defect() as defect:
+            broken = _rules_changed_by(defect) or [violation.clause]
+            return defect_cause(defect.name, defect.change, broken)
+        case Assumption() as assumption:
+            return _assumption_cause(assumption)
+        case Finding(name=name) if hole := hole_of(name):
+            return _bug_cause(hole)
+        case Finding(name=name) if assumed := assumption_named(ASSUMED.get(name, "")):
+            return _assumption_cause(assumed)
+    triggered = (hole for step in path[violation.step].shown for hole in step.holes)
+    return next((_bug_cause(hole) for hole in triggered if violation.law in hole.breaks), None)
+
+
+def _rules_changed_by(defect: Defect) -> list[str]:
+    cited = re.match(r"\[([^]]+)\]", defect.function.__doc__ or "")
+    return re.findall(r"[A-Z]+-\d+", cited[1]) if cited else []
+
+
+def _assumption_cause(assumption: Assumption) -> Cause:
+    said = f"The assumption {assumption.name} does not hold in this run: {assumption.without}."
+    return cause_citing(said, "The rule that relies on it", [assumption.clause])
+
+
+def _bug_cause(hole: Hole) -> Cause:
+    said = f"The known bug {hole.name}. {hole.title}, and the documented protocol allows that."
+    repairs = [REPAIRS[name].clause for name in hole.repairs]
+    return cause_citing(said, "Missing rule, which our repair adds", repairs)

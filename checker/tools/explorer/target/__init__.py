@@ -1,0 +1,1 @@
+"""The explorer for the target protocol: its steps, moving picture, lessons and sandbox."""

@@ -1,0 +1,1 @@
+"""How the explorer shows a state: as a picture, as short lines, and as a link."""

@@ -1,0 +1,107 @@
+"""The row of today's Malachi in `check`: what it runs, what it tolerates, and what it catches."""
+
+import json
+
+import pytest
+
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, TODAY
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
+from malachi_model.checker.model.malachi.random.shrinking import script_of
+from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import patched
+
+MISTAKES = sorted((ROOT / "tests/data/todays_mistakes").glob("*.patch"))
+
+
+def test_a_random_run_has_todays_callers_and_a_frontend_on_each_node():
+    script = script_of(TODAY.sampler().sample(range(1), None).sampler.play(1))
+
+    assert script.callers == "today"
+    assert script.frontends >= script.brokers
+
+
+def test_a_run_with_many_nodes_can_be_replayed_by_its_name():
+    name = "run:frontends=5,callers=today,steps=1: f5 produces a0 at once"
+
+    assert run(["check", name]) == Exit.OK
+
+
+def test_a_bug_that_malachi_has_fixed_excuses_nothing():
+    documented, today = ({*dict(each.sampler().tolerance.holes)} for each in (DOCUMENTED, TODAY))
+
+    assert {"dead-replica", "moved-head", "older-read"} <= documented - today
+    assert {"expired-range", "low-horizon"} <= today
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("check client-today-failover --protocol today", Exit.OK),
+        ("check client-low-horizon:callers=today --protocol documented", Exit.OK),
+        ("check client-retry --protocol today", Exit.USAGE),
+        ("simulate client-retry --protocol today", Exit.USAGE),
+        ("check --protocol today --repaired", Exit.USAGE),
+        ("prove --protocol today", Exit.USAGE),
+    ],
+)
+def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, code):
+    assert run(command.split()) == code
+
+
+def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
+    steps = ("1: f1 produces a0", "2: f1 rolls at once", *["1: goes on"] * 2, "3: f1 seals t")
+    script = Script(callers="today", messages="apart", steps=(*steps, "1: goes on"))
+
+    player = TODAY.sampler().new_player(1, script).play_script()
+
+    assert "plan_at_the_leader" in player.reached
+    assert not player.broken
+
+
+@pytest.mark.parametrize(("start", "waits"), [("f2 refreshes", False), ("f2 restarts", True)])
+def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, waits):
+    steps = (
+        "1: f1 produces a0 at once",
+        "2: f2 refreshes at once",
+        f"3: {start} at once, but the primary of r0 is mute",
+        "4: f1 rolls at once",
+        "5: f2 refreshes its view at once",
+        "6: consumer 9 reads through f2",
+    )
+    script = Script(callers="today", messages="apart", steps=steps)
+
+    player = TODAY.sampler().new_player(1, script).play_script()
+
+    assert not player.broken
+    assert any(who == "consumer 9" for who, _ in player.callers.cursors) != waits
+
+
+def sending_only_the_seal(send_failover, heal, front, plan, tell):
+    """A defect: a failover sends its first command, the seal, and drops the rest."""
+    return send_failover(heal, front, plan[:1], tell)
+
+
+def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apart():
+    steps = ("1: f1 produces a0 at once", "2: b1 stops", "3: f2 fails over at once")
+    script = Script(callers="today", frontends=3, brokers=3, replicas=3, steps=steps)
+    rules = TODAY.sampler().rules
+    wrong = with_changes(rules, {"send_failover": sending_only_the_seal})
+
+    assert not TracedPlayer(script, rules).play_script().broken
+    assert TracedPlayer(script, wrong).play_script().broken == {"a_failover_puts_the_holder_first"}
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("foreign-append")
+@pytest.mark.parametrize("patch", MISTAKES, ids=lambda patch: patch.stem)
+def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path, patch):
+    copy = Checkout(tmp_path)
+
+    with patched(copy, patch):
+        done = copy.run("check", "-x", "--protocol", "today", "--format", "json")
+
+    assert (done.returncode, json.loads(done.stdout)["edit"]["outcome"]) == (Exit.BROKEN, "broken")

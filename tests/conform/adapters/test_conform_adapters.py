@@ -1,0 +1,244 @@
+"""The adapters that ship: a sample broker with a hash of its own, and skeletons to fill in."""
+
+import json
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+import malachi_model.checker.conform.adapters
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.runner.suite_run import (
+    Bench,
+    ScenarioResult,
+    needs_missing_hash,
+    run_scenario,
+)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.conform.frontend.scenarios.walks import walks
+from malachi_model.checker.conform.frontend.skeletons import SKELETONS
+from malachi_model.checker.conform.transport.messages import Limits, Message
+from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
+from malachi_model.checker.model.common.terms import to_json_line
+from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.support.exits import Exit
+from tests.support.adapters.conformance import claim, run_all
+
+SAMPLE = Path(malachi_model.checker.conform.adapters.__file__).parent / "sample.py"
+PATIENT = ("--start-ms", "120000")
+PACKAGES = {"node": "nodejs", "go": "golang-go", "elixir": "elixir", "python3": "python3"}
+PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
+
+
+@pytest.mark.slow
+def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None:
+    """An implementation that shares no code with the reference, and neither hash nor ranking."""
+    limits = Limits(start_ms=120_000, turn_ms=60_000)
+    bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], limits), limits)
+    scenarios = [
+        one
+        for one in (*shipped_scenarios(), *walks(PROFILES, 2, 0))
+        if set(one.reported_profiles) <= set(PROFILES)
+        and not needs_missing_hash(bench.welcome(), one)
+    ]
+
+    results = list(run_all(bench, scenarios, "L3", shrink=False))
+    bench.close()
+
+    assert [each.scenario.id for each in results if each.outcome != "pass"] == []
+    assert claim(results) == "L3 core+plan+roll+reshape"
+
+
+def changed(text: str, before: str, after: str) -> str:
+    """Replace the only occurrence of `before` in the text."""
+    assert text.count(before) == 1
+    return text.replace(before, after)
+
+
+def played(sample: str, name: str, folder: Path) -> ScenarioResult:
+    """Run a shipped scenario on an adapter with the source `sample`, and return the result."""
+    adapter = folder / "adapter.py"
+    adapter.write_text(sample, "utf-8")
+    limits = Limits(start_ms=120_000, turn_ms=60_000)
+    bench = Bench(lambda: start_over_pipes([sys.executable, str(adapter)], limits), limits)
+    result = run_scenario(
+        bench, next(each for each in shipped_scenarios() if each.id == name), "L3", shrink=False
+    )
+    bench.close()
+    return result
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.parametrize("produce", ["tally", "plan"])
+def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
+    produce: str, tmp_path: Path
+) -> None:
+    """[ROL-11] The tally reaches the threshold where it is equal to it."""
+    limit = 'broker.options["segment_max_bytes"]'
+    sample = changed(SAMPLE.read_text("utf-8"), f"total < {limit}", f"total <= {limit}")
+
+    result = played(sample, f"roll-a-{produce}-that-reaches-the-threshold", tmp_path)
+
+    assert result.outcome == "fail/state"
+    assert result.finding is not None
+    assert result.finding.clause == "ROL-11"
+
+
+def test_a_sample_broker_may_refuse_invalid_options_with_an_error_reply(tmp_path: Path) -> None:
+    raised = "raise ValueError("
+    words = '"brokers, replication_factor and segment_max_bytes must not be empty")'
+    sample = changed(
+        SAMPLE.read_text("utf-8"), f"{raised}{words}", 'return None, error("invalid_argument")'
+    )
+
+    assert played(sample, "core-options-outside-their-domain", tmp_path).outcome == "pass"
+
+
+REFUSING = {
+    "python": ('return {"options": args}, OK', 'return None, error("invalid_argument")'),
+    "javascript": (
+        "[{ options: args }, OK]",
+        '[undefined, { tag: "error", value: { tag: "invalid_argument", value: { "#tup": [] } } }]',
+    ),
+    "go": (
+        "return &Broker{options: args}, ok",
+        'return nil, tag("error", tag("invalid_argument", Message{"#tup": []any{}}))',
+    ),
+    "elixir-port": (
+        '{%{options: args}, {:tag, "ok", {}}}',
+        'args && {nil, {:tag, "error", {:tag, "invalid_argument", {}}}}',
+    ),
+}
+"""How a skeleton opens a broker, and how it refuses to."""
+REFUSED = {"tag": "error", "value": {"tag": "invalid_argument", "value": {"#tup": []}}}
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("language", REFUSING)
+def test_a_skeleton_that_refuses_to_open_by_a_reply_shows_no_state_with_it(
+    language: str, tmp_path: Path
+) -> None:
+    skeleton = SKELETONS[language]
+    program, *arguments, name = skeleton.program
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed: apt-get install {PACKAGES[program]}")
+    (tmp_path / name).write_text(changed(skeleton.text(), *REFUSING[language]), "utf-8")
+    call = {"type": "call", "id": 1, "broker": "a", "op": "open", "args": {}, "now": 0}
+    lines = [{**call, "show": True}, {"type": "bye"}]
+
+    done = subprocess.run(
+        [program, *arguments, name],
+        cwd=tmp_path,
+        input="".join(json.dumps(line) + "\n" for line in lines).encode(),
+        check=True,
+        capture_output=True,
+        timeout=120,
+    )
+
+    assert json.loads(done.stdout) == {"type": "reply", "id": 1, "value": REFUSED}
+
+
+TEXTS = {
+    "every character that some language takes for the end of a line, or writes in its own way": (
+        "".join(map(chr, range(128))) + "\x85\u2028\u2029\u00e9\U0001f600"
+    ),
+    "a line longer than the buffers of readers": "x" * 300_000,
+}
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
+@pytest.mark.parametrize("language", REFUSING)
+def test_a_skeleton_reads_and_writes_arbitrary_text(
+    language: str, text: str, tmp_path: Path
+) -> None:
+    skeleton = SKELETONS[language]
+    if shutil.which(skeleton.program[0]) is None:
+        pytest.skip(f"apt-get install {PACKAGES[skeleton.program[0]]}")
+    (tmp_path / skeleton.file).write_text(skeleton.text(), "utf-8")
+    call = {"type": "call", "broker": "a", "now": 0}
+    reply = {"tag": "failed", "value": text}
+    lines: list[Message] = [
+        {**call, "id": 1, "op": "open", "args": {}},
+        {**call, "id": 2, "op": "create_topic", "args": {"topic": text, "bits": 1}},
+        {"type": "answer", "id": 1, "value": {"reply": reply, "view": {"tag": "keep"}}},
+        {"type": "bye"},
+    ]
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+    with subprocess.Popen(skeleton.program, cwd=tmp_path, **pipes) as adapter:
+        # As in a real run, text comes after a first answer: OTP 27 decodes what it reads earlier.
+        adapter.stdin.write(to_json_line(lines[0]))
+        adapter.stdout.readline()
+        said, _ = adapter.communicate(b"".join(map(to_json_line, lines[1:])), timeout=300)
+
+    assert adapter.returncode == 0
+    effect, answer = map(json.loads, said.split(b"\n")[:-1])
+    assert effect["args"]["command"]["value"]["topic"] == text
+    assert answer["value"] == reply
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
+def test_a_skeleton_speaks_the_protocol_before_anything_is_filled_in(
+    language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    program, *arguments = SKELETONS[language].program
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed: apt-get install {PACKAGES[program]}")
+
+    written = run(["conform", "init", "--lang", language, str(tmp_path / "new")])
+    adapter = tmp_path / "new" / arguments.pop()
+    code = run(["conform", "smoke", *PATIENT, "--", program, *arguments, str(adapter)])
+
+    assert (written, code) == (Exit.OK, Exit.OK)
+    golden("conform smoke", capsys.readouterr().out)
+    assert "FILL IN" in adapter.read_text()
+
+
+def test_the_skeleton_in_go_is_laid_out_as_its_formatter_does() -> None:
+    gofmt = shutil.which("gofmt")
+    if gofmt is None:
+        pytest.skip("go is not installed: apt-get install golang-go")
+    skeleton = Path(malachi_model.checker.conform.adapters.__file__).parent / "skeleton.go.txt"
+
+    done = subprocess.run([gofmt, "-d", str(skeleton)], check=True, capture_output=True, timeout=60)
+
+    assert done.stdout == b""
+
+
+def test_init_for_elixir_writes_the_adapter_of_a_checkout(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Its one marked place is where the modules lie, and that has the usual place written in."""
+    code = run(["conform", "init", "--lang", "elixir", str(tmp_path)])
+
+    assert code == Exit.OK
+    assert f"conform run --config {tmp_path}/malachi-conform.toml\n" in capsys.readouterr().out
+    assert "defmodule Conform.Checkout" in (tmp_path / "adapter.exs").read_text("utf-8")
+    text = (tmp_path / "malachi-conform.toml").read_text("utf-8")
+    settings = tomllib.loads(text)
+    assert "FILL IN" in text
+    assert settings["program"] == list(SKELETONS["elixir"].program)
+
+
+@pytest.mark.parametrize(
+    ("name", "language"),
+    [("node", "javascript"), ("Node.js", "javascript"), ("Python", "python"), ("golang", "go")],
+)
+def test_init_knows_a_language_by_its_other_names(name, language, tmp_path):
+    code = run(["conform", "init", "--lang", name, str(tmp_path)])
+
+    assert code == Exit.OK
+    assert (tmp_path / SKELETONS[language].file).read_text("utf-8") == SKELETONS[language].text()
+
+
+def test_init_writes_over_nothing_and_knows_its_languages(tmp_path: Path) -> None:
+    first = run(["conform", "init", "--lang", "python", str(tmp_path)])
+
+    assert first == Exit.OK
+    assert run(["conform", "init", "--lang", "python", str(tmp_path)]) == Exit.USAGE
+    assert run(["conform", "init", "--lang", "cobol", str(tmp_path / "x")]) == Exit.USAGE

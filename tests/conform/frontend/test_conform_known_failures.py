@@ -1,0 +1,108 @@
+"""Known failures by cause: written by a run, and expected by the next."""
+
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, summarise
+from malachi_model.checker.conform.frontend.runner.known_failures import KnownError, read_known
+from malachi_model.checker.conform.frontend.runner.suite_run import Bench, run_scenario
+from malachi_model.checker.conform.frontend.scenarios.walks import walk
+from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.support.differences import PathChange
+from malachi_model.checker.support.exits import Exit
+from malachi_model.spec.vocabulary import State
+from tests.support.adapters.conformance import SERVE
+
+PATIENT = ("--start-ms", "120000", "--turn-ms", "60000", "--no-shrink")
+WRONG = ("--", *SERVE, "--wrong", "D09")
+
+
+@pytest.mark.slow
+def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    path = tmp_path / "known.toml"
+    few = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
+    every = (*few, "--only", "core-headers-count", "--known", str(path))
+
+    assert run([*few, "--write-known", str(path), *WRONG]) == Exit.BROKEN
+    assert {each.clause for each in read_known(path)} == {"ROL-6"}
+    assert path.read_text().count("[[known]]") == 1, "both come of one mistake"
+    path.write_text(path.read_text().replace('reason = "to be explained"', 'reason = "why"'))
+    assert run([*every, "--write-known", str(path), *WRONG]) == Exit.OK
+    assert {each.reason for each in read_known(path)} == {"why"}
+    assert run([*every, "--only", "roll-a-conflict-converges", *WRONG]) == Exit.BROKEN
+    golden("conform run", capsys.readouterr().out)
+
+    assert run([*every, "--reference"]) == Exit.BROKEN
+    said = capsys.readouterr().out
+    golden("conform run", said)
+    for each in read_known(path):
+        golden("conform run", said, each.id, each.signature)
+
+
+@pytest.mark.parametrize(
+    ("allowed", "observed"),
+    [
+        (State.SEALED, State.ACTIVE),
+        (True, False),
+        (2, 1),
+        (None, b"v"),
+        (b"w", b"v"),
+    ],
+)
+def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden) -> None:
+    place = PathChange("state.heads[t.0]", allowed, observed)
+
+    finding = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
+
+    golden("conform run", finding.cause.rule)
+    said = finding.cause.rule.replace(",", " in state.heads,")
+    assert summarise(finding) == f"read: {said}"
+    assert "<State" not in "".join(finding.lines())
+
+
+@pytest.mark.slow
+def test_a_random_run_continues_after_its_first_failure() -> None:
+    broker = faulty_broker_named("D09")
+    assert broker is not None
+    bench = Bench(lambda: InProcess(broker.adapter()), Limits())
+
+    result = run_scenario(bench, walk("roll", 0), "L3")
+
+    assert {each.finding.op for each in result.failures} == {"record_seal", "record_fence"}
+
+
+@pytest.mark.parametrize(
+    "also",
+    [
+        '"RDG-3"',
+        '[{ clause = "RDG-3" }]',
+        '[{ id = "b", signature = 3, clause = "", rule = "r" }]',
+    ],
+)
+def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, golden) -> None:
+    path = tmp_path / "known.toml"
+    path.write_text(
+        '[[known]]\nid = "a"\nsignature = "s"\nclause = ""\nrule = "r"\nreason = "why"\n'
+        f'issue = "none"\nuntil = 2027-01-01\nalso = {also}\n'
+    )
+
+    with golden.raises("conform run", KnownError):
+        read_known(path)
+
+
+@pytest.mark.slow
+def test_a_reason_that_is_written_during_a_run_is_kept(tmp_path):
+    path = tmp_path / "known.toml"
+    command = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
+    assert run([*command, "--write-known", str(path), *WRONG]) == Exit.BROKEN
+    edits_at_its_start = ("sh", "-c", 'sed -i "s/to be explained/why/" "$0"; exec "$@"', str(path))
+
+    run([*command, "--write-known", str(path), "--", *edits_at_its_start, *WRONG[1:]])
+
+    assert {each.reason for each in read_known(path)} == {"why"}

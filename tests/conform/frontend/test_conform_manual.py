@@ -1,0 +1,125 @@
+"""The manual of `conform run`: true for every language, and nothing is left out."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import fields
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.runner.configuration import KEYS
+from malachi_model.checker.conform.frontend.skeletons import CONFIG, SKELETONS
+from malachi_model.checker.conform.transport.messages import Capabilities
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.support.exits import Exit
+from tests.project.test_docs import is_shown, typed
+
+DOCS = Path(__file__).parents[3] / "docs"
+GUIDE = (DOCS / "guides" / "test-a-frontend.md").read_text("utf-8")
+PAGE = (DOCS / "reference" / "conformance.md").read_text("utf-8")
+
+
+def section(page: str, title: str) -> str:
+    """The text below a heading of a page."""
+    return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+
+
+@pytest.mark.slow_except(every=4)
+@pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
+def test_a_new_adapter_in_every_language_has_the_first_verdict_of_the_page(
+    language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    if shutil.which(SKELETONS[language].program[0]) is None:
+        pytest.skip(f"{SKELETONS[language].program[0]} is not installed")
+    assert f"\n| `{language}` |" in GUIDE
+    assert run(["conform", "init", "--lang", language, str(tmp_path)]) == Exit.OK
+    capsys.readouterr()
+
+    limits = ("--start-ms", "120000", "--turn-ms", "60000")
+    code = run(["conform", "run", "--config", str(tmp_path / CONFIG), *limits])
+
+    _, (_, shown) = typed(section(GUIDE, "The first report").split("```")[1].partition("\n")[2])
+    assert code == Exit.UNDETERMINED
+    assert is_shown(shown.partition("\n")[2], capsys.readouterr().out.partition("\n")[2])
+
+
+def test_the_oracles_of_the_guide_work_in_a_new_adapter(tmp_path: Path) -> None:
+    assert run(["conform", "init", "--lang", "python", str(tmp_path)]) == Exit.OK
+    adapter = tmp_path / "adapter.py"
+    lines = adapter.read_text("utf-8").splitlines(keepends=True)
+    (added,) = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+    adapter.write_text("".join([*lines[:-2], added, *lines[-2:]]), "utf-8")
+    call = {"type": "call", "id": 1, "broker": "", "now": 0}
+    key = {"tag": "some", "value": {"#bytes": "YQ=="}}
+    messages = [
+        {"type": "hello"},
+        {**call, "op": "position", "args": {"key": key, "size": 4}},
+        {**call, "op": "rank", "args": {"brokers": ["b2", "b1"]}},
+    ]
+    asked = "".join(f"{json.dumps(each)}\n" for each in messages)
+
+    said = subprocess.check_output([sys.executable, adapter], input=asked, text=True)
+
+    welcome, position, rank = map(json.loads, said.splitlines())
+    assert welcome["capabilities"]["position"] == welcome["capabilities"]["placement"] == "oracle"
+    assert position["value"] in range(4)
+    assert rank["value"] == ["b1", "b2"]
+    assert run(["conform", "smoke", "--", sys.executable, str(adapter)]) == Exit.OK
+
+
+def names_in(table: str) -> set[str]:
+    """The names in the first column of a table."""
+    cells = re.findall(r"^\| (`.*?) \|", table, re.MULTILINE)
+    return {name for each in cells for name in re.findall(r"`(\w+)`", each)}
+
+
+def test_the_manual_explains_every_setting_capability_and_exit_code() -> None:
+    capabilities = PAGE.partition("### Capabilities\n")[2].partition("\n#")[0]
+    exits = (DOCS / "reference" / "exit-codes.md").read_text("utf-8")
+    codes = re.findall(r"^\| (\d+) \|", section(exits, "All commands"), re.MULTILINE)
+
+    assert names_in(section(PAGE, "Configuration")) == KEYS.keys()
+    assert names_in(capabilities) == {each.name for each in fields(Capabilities)}
+    assert [int(each) for each in codes] == sorted(Exit)
+
+
+def test_the_known_failure_of_the_page_can_be_read(tmp_path: Path) -> None:
+    path = tmp_path / "known.toml"
+    path.write_text(re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)[0])
+
+    assert run(["conform", "known", str(path)]) == Exit.OK
+
+
+WORDS = {"array": "a list", "boolean": "`true` or `false`", "object": "a record or a map"}
+
+
+def kinds_of(schema):
+    """The alternatives in the schema of a reply, in the words of the manual."""
+    several = schema.get("oneOf", ())
+    if several:
+        return [kind for each in several for kind in kinds_of(each)]
+    tag = schema.get("properties", {}).get("tag")
+    return [WORDS[schema["type"]] if tag is None else f"`{tag['const']}`"]
+
+
+def row_of(operation):
+    """The cells that the table of calls has for a call on the wire."""
+    arguments = ", ".join(f"`{name}`" for name in operation.arguments)
+    effects = ", ".join(operation.effects)
+    replies = ", ".join(kinds_of(operation.reply.schema))
+    return f"| `{operation.name}` | {operation.profile} | {arguments} | {effects} | {replies} |"
+
+
+def test_the_table_of_calls_lists_every_call_on_the_wire():
+    calls = sorted(OPERATIONS.values(), key=lambda each: PROFILES.index(each.profile))
+    page = (DOCS / "reference" / "calls.md").read_text("utf-8")
+    table = re.sub(r"(none)?; in files: [^|]* \|", " |", section(page, "Calls of a frontend"))
+
+    rows = re.findall(r"^(\| `.* \|) [^|]* \|$", table, re.MULTILINE)
+
+    assert rows == list(map(row_of, calls))

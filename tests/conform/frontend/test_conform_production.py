@@ -1,0 +1,177 @@
+"""A broker like the one in production passes where it is right, and fails where it does harm."""
+
+from datetime import date
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
+from malachi_model.checker.conform.frontend.reports.summary import Rerun, Summary, group_by_cause
+from malachi_model.checker.conform.frontend.reports.terminal import overview_lines
+from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
+from malachi_model.checker.conform.frontend.runner.known_failures import (
+    compare_with_known,
+    index_entries,
+    known_failures_toml,
+    read_known,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import (
+    Bench,
+    PlayResult,
+    ScenarioResult,
+    run_scenario,
+)
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    shipped_scenario,
+    shipped_scenarios,
+)
+from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
+    selected_walk,
+    selected_walk_names,
+)
+from malachi_model.checker.conform.frontend.scenarios.walks import walks
+from malachi_model.checker.conform.frontend.stand_ins.serving import (
+    ReferenceAdapter,
+    reference_adapter,
+)
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.support.exits import Exit
+from tests.support.adapters.production_broker import READS, newest
+
+FAULTS = {
+    "core-a-read-without-replicas-fails": "RDG-36",
+    "history-without-replicas-nothing-is-an-end": "RDG-36",
+    "heal-a-segment-without-a-replica-takes-nothing": "PRD-30",
+    "cross-a-skip-of-unknown-size": "RDG-23",
+    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-5",
+    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-5",
+    "history-an-empty-segment-behind-an-expired-one": "RDG-11",
+    "roll-an-answer-for-a-segment-that-is-gone": "ROL-28",
+}
+"""Where its real faults show, and the clauses that they break."""
+
+
+def bench_of(adapter: ReferenceAdapter) -> Bench:
+    """A conformance harness that runs the adapter in this process."""
+    return Bench(lambda: InProcess(adapter), Limits())
+
+
+@pytest.fixture(scope="module")
+def played() -> dict[str, PlayResult]:
+    """The default run, without the selected walks."""
+    bench = bench_of(newest())
+    scenarios = [*shipped_scenarios(), *walks(PROFILES, 3, 0)]
+    return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
+
+
+@pytest.mark.slow
+def test_the_production_like_broker_fails_exactly_the_expected_scenarios(played) -> None:
+    failed = {
+        name: each.finding.clause for name, each in played.items() if each.finding is not None
+    }
+
+    assert failed == FAULTS
+
+
+@pytest.mark.slow
+def test_each_defect_of_the_production_like_broker_is_reported_once(played, golden) -> None:
+    results = [
+        ScenarioResult(
+            scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
+        )
+        for scenario in shipped_scenarios()
+        if (one := played[scenario.id])
+    ]
+    weighed = [compare_with_known(each, {}, date(2027, 1, 1)) for each in results]
+
+    causes = group_by_cause(weighed, find_shared_defects(results, "L3"))
+
+    assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
+    golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
+
+
+def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
+    findings = [each.finding for each in played.values() if each.finding is not None]
+
+    assert findings
+    assert not [each for each in findings if each.cause.path == "effect.max"]
+
+
+def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
+    holes = {name: is_closed for each in played.values() for name, is_closed in each.holes.items()}
+
+    assert {name for name, is_closed in holes.items() if is_closed} == {"F23"}
+    assert {"F6", "F49"} <= holes.keys()
+
+
+@pytest.mark.parametrize("level", ["L1", "L2", "L3"])
+@pytest.mark.parametrize(
+    ("name", "scenario"),
+    [
+        ("F12", "history-a-merged-range-reads-each-ancestor-once"),
+        ("F23", "heal-a-refused-move-still-moves-the-head"),
+        ("F28", "cross-acknowledged-records-are-read-back"),
+        ("F49", "roll-a-second-seal-behind-an-open-head"),
+        ("F50", "cross-a-refused-frontend-tries-again"),
+    ],
+)
+def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
+    name: str, scenario: str, level: str
+) -> None:
+    calls = {
+        op: each.operation
+        for op, several in remedied_calls().items()
+        for each in several
+        if name in each.findings
+    }
+    mended = reference_adapter({**OPERATIONS, **calls})
+    played_run = next(each for each in shipped_scenarios() if each.id == scenario)
+
+    before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
+    after = bench_of(mended).play(played_run, played_run.steps, level)
+
+    assert (before.finding, before.holes[name]) == (None, False)
+    assert (after.finding, after.holes[name]) == (None, True)
+
+
+def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
+    closable = {
+        name for several in remedied_calls().values() for each in several for name in each.findings
+    }
+    assert closable >= {"F1", "F2", "F6", "F12", "F22", "F23", "F28", "F49"}
+    for name in closable:
+        found = finding_named(name)
+        assert found is not None
+        assert found.remedy is not None
+
+
+@pytest.mark.slow
+def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) -> None:
+    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    golden("conform run", said)
+
+
+@pytest.mark.slow
+def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what_to_do(tmp_path):
+    bench, today, path = bench_of(newest()), date(2027, 1, 1), tmp_path / "known.toml"
+    listed = [run_scenario(bench, shipped_scenario(each), "L3", shrink=False) for each in FAULTS]
+    weighed = [compare_with_known(each, {}, today) for each in listed]
+    path.write_text(known_failures_toml(weighed, {}, (), today), "utf-8")
+    known = read_known(path)
+
+    walked = (selected_walk(each) for each in selected_walk_names())
+    results = [run_scenario(bench, each, "L3", shrink=False) for each in walked]
+    weighed = tuple(compare_with_known(each, index_entries(known), today) for each in results)
+    summary = Summary("production", "L3", Rerun(), weighed, listed=known)
+
+    failing = {failure.finding.op for each in results for failure in each.failures}
+    assert failing <= {*READS, "record_fence"}, "only where its faults are"
+    assert summary.known_count > 0
+    assert sum("--write-known" in each for each in overview_lines(summary, is_verbose=False)) == 1

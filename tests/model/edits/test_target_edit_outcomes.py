@@ -1,0 +1,311 @@
+"""What `check` says after an edit of the target: each outcome, in each format."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+from junitparser import JUnitXml
+
+from malachi_model.checker.commands.core.checking import check_functions, check_run, check_selection
+from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs import after_edit
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.edits import near_edit
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.target.defects.seeding import arranged
+from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.versions import recorded_rules
+from malachi_model.checker.versions.record_format import RulesRecord, encode_record
+from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.reference.target.messages import Fence
+from testbed.checkouts import Checkout
+from testbed.outcomes import outcome_of
+from testbed.pinned_patches import DESIGN_CHANGES, REFACTORINGS, patched
+from tests.support.outputs.schemas import validator
+from tests.support.outputs.verdict_blocks import verdict_block
+
+pytestmark = pytest.mark.slow
+CHECK = ["check", "--protocol", "target", "--no-cache", "--workers", "1", "--no-proof"]
+SCOPE = "target-blank"
+FENCES = "    return tuple(Send(disk.broker, Fence(segment)) for disk in segment.replicas)\n"
+FEWER_FENCES = FENCES.replace("replicas", "replicas[1:]")
+SAME_FENCES = FENCES.replace("disk", "replica")
+AT_MOST_NINE = FENCES.replace("replicas", "replicas[:9]")
+RARE_GUARD = f"    if segment.moves > 1000:\n        return ()\n{FENCES}"
+SMALL_CHECK = f"""
+import sys
+from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.commands.main import run
+check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
+protocols.TARGET_RUNS[protocols.Level.QUICK] = int(sys.argv[1])
+sys.exit(run(sys.argv[2:]))
+"""
+
+
+@pytest.fixture
+def record_fences(monkeypatch, tmp_path):
+    """Make the check small, and return a function that makes `closing.fences` an edit."""
+    monkeypatch.setattr(check_selection, "SCOPES", [scope_named(SCOPE)])
+    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
+    monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
+    monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
+    monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.txt")
+    monkeypatch.setattr(recorded_rules, "ZIP_PATH", tmp_path / "rules.zip")
+
+    def record(text):
+        sources = {
+            name: source.replace(FENCES.encode(), text.encode())
+            for name, source in recorded_rules.current_sources().items()
+        }
+        recorded_rules.PATH.write_bytes(encode_record(RulesRecord(sources, replaced={})))
+
+    return record
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
+    return Checkout(tmp_path_factory.mktemp("design"))
+
+
+def small_check(copy, *command, runs=15):
+    """Run a command through the program `SMALL_CHECK` in the copied project."""
+    return subprocess.run(
+        [sys.executable, "-c", SMALL_CHECK, str(runs), *command, "--format", "json"],
+        cwd=copy.root,
+        env=os.environ | copy.variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def reported(capsys, *options, command=CHECK):
+    """Run `check`, and return its exit code and the `edit` field of its validated JSON report."""
+    code = run([*command, *options, "--format", "json"])
+    report = json.loads(capsys.readouterr().out)
+    validator("check").validate(report)
+    return code, report["edit"]
+
+
+def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsys, tmp_path):
+    record_fences(FEWER_FENCES)
+    junit, page = tmp_path / "junit.xml", tmp_path / "page.md"
+
+    assert run([*CHECK, "--junit", str(junit), "--markdown", str(page)]) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert verdict_block(said).startswith("FAIL (changed): ")
+    assert "before: sends no such message\n    after:  sends " in said
+    assert "Harm" not in said
+    assert JUnitXml.fromfile(str(junit)).failures == 2  # the edit, and the verdict
+    assert "### The edit: changed" in page.read_text("utf-8")
+
+    code, edit = reported(capsys, "--record")
+
+    assert (code, edit["outcome"], edit["clauses"]) == (Exit.OK, "changed", ["TGT-18"])
+    assert edit["protocols"][0]["mattered"] > 0
+    assert recorded_rules.edited_files() == []
+
+
+def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, monkeypatch):
+    def never(*_given):
+        """No fence is ever sent."""
+        return False
+
+    record_fences(FEWER_FENCES)
+    monkeypatch.setitem(GUARANTEES, Fence, never)
+
+    assert run(CHECK) == Exit.BROKEN
+
+    said = capsys.readouterr().out
+    assert "no harm was found.\nWarning: the edited code sends a message" in said
+    assert "breaks this: No fence is ever sent." in said
+    assert "a message breaks its guarantee" in verdict_block(said).splitlines()[0]
+
+
+def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monkeypatch):
+    record_fences(SAME_FENCES)
+
+    news = after_edit.ProofNews("refuted", ["No longer proved"], [], [])
+    monkeypatch.setattr(after_edit, "proof_after_edit", lambda _: news)
+
+    code, edit = reported(capsys, "--first-seed", "1000", command=CHECK[:-1])
+
+    assert edit["protocols"][0]["proof"]["verdict"] == "refuted"
+    assert (code, edit["outcome"], edit["protocols"][0]["mattered"]) == (Exit.OK, "same", 0)
+    assert edit["functions"]["compared"][0]["inputs"] > 100
+
+
+def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
+    record_fences, capsys, monkeypatch, tmp_path
+):
+    record_fences(AT_MOST_NINE)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("PYTHONHASHSEED", "1")
+    junit, page = tmp_path / "junit.xml", tmp_path / "page.md"
+
+    assert run([*CHECK, "--junit", str(junit), "--markdown", str(page)]) == Exit.UNDETERMINED
+
+    said = capsys.readouterr().out
+    assert verdict_block(said).startswith("UNDECIDED (not equivalent): ")
+    assert "::warning file=reference/target/closing.py" in said
+    assert JUnitXml.fromfile(str(junit)).failures == 0
+    monkeypatch.setenv("PYTHONHASHSEED", "2")
+
+    code, edit = reported(capsys, "--record", command=[*CHECK[:5], "2", "--no-proof"])
+
+    assert (code, edit["outcome"], recorded_rules.edited_files()) == (Exit.OK, "not equivalent", [])
+    segment = edit["functions"]["compared"][0]["difference"]["arguments"]["segment"]
+    for report in (said, junit.read_text("utf-8"), page.read_text("utf-8")):
+        assert f"segment = {segment}" in report
+        assert "malachi-model check --record" in report
+
+
+def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
+    record_fences(SAME_FENCES)
+    monkeypatch.setattr(check_functions, "__name__", "no_such_module")
+
+    assert run([*CHECK, "--record"]) == Exit.UNFINISHED
+    assert "the checker could not compare the edited functions" in capsys.readouterr().err
+    assert recorded_rules.edited_files() == ["target/closing.py"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("patch", sorted(REFACTORINGS.glob("*.patch")), ids=lambda it: it.stem)
+def test_a_stored_refactoring_passes_unless_it_relies_on_an_invariant(copy, patch):
+    with patched(copy, patch):
+        done = copy.run("check", "-x", "--no-proof", "--format", "json")
+
+    allowed = {"same"} if patch.stem.startswith("equivalent") else {"same", "not equivalent"}
+    assert outcome_of(done)[0] in allowed
+
+
+def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(
+    record_fences, capsys, monkeypatch
+):
+    record_fences(SAME_FENCES)
+    news = after_edit.ProofNews("refuted", ["No longer proved"], [], [])
+    monkeypatch.setattr(after_edit, "proof_after_edit", lambda _: news)
+
+    assert run([*CHECK[:-1], "--first-seed", "1000"]) == Exit.OK
+
+    headline = verdict_block(capsys.readouterr().out).splitlines()[0]
+    assert "but the proof no longer holds" in headline
+    assert "Not tested" not in headline
+
+
+def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):
+    record_fences(RARE_GUARD)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+
+    assert run([*CHECK, "--record"]) == Exit.UNDETERMINED
+
+    said = capsys.readouterr().out
+    assert verdict_block(said).startswith("UNDECIDED (not exercised): ")
+    assert "in fences, before the edit: `segment.moves > 1000` was never true" in said
+    assert "::warning file=reference/target/closing.py" in said
+    assert recorded_rules.edited_files() == ["target/closing.py"]
+
+
+def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
+    record_fences(FEWER_FENCES)
+    monkeypatch.setattr(near_edit, "ROUND", 4)
+    watcher = protocols.TARGET.watcher(rule_edit())
+
+    def trials_on(workers):
+        near = near_edit.NearEdit(watcher, 0)
+        for _ in range(3):
+            near.play_round(4, workers)
+        return near.tally, [near.next_trial()[:2] for _ in range(20)]
+
+    tally, trials = trials_on(1)
+
+    assert (tally, trials) == trials_on(2)
+    assert any(turns for _, turns in trials)
+
+
+def test_a_scripted_run_fails_only_for_harm_and_not_for_costs_or_its_own_errors():
+    def expects_too_much(stage):
+        stage.produce("a")
+        raise KeyError
+
+    harmful = target_defect_named("T78")
+    costly = next(it for it in TARGET_DEFECTS if it.caught_by == "no_short_absence_moves_a_segment")
+    cut_short = arranged()(expects_too_much).play_for_harm(Roles())
+
+    assert harmful.caught_by in harmful.shown_in.play_for_harm(harmful.roles).broken
+    assert not costly.shown_in.play_for_harm(costly.roles).broken
+    assert (cut_short.broken, cut_short.was_due) == (frozenset(), True)
+
+
+def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences):
+    record_fences(FEWER_FENCES)
+    near = near_edit.NearEdit(protocols.TARGET.watcher(rule_edit()), 0)
+
+    played = {near.next_trial().arranged for _ in range(1_000)} - {None}
+
+    assert len(played) == len({each.shown_in for each in TARGET_DEFECTS})
+
+
+@pytest.mark.long_except("design_changes/correct-new-message")
+@pytest.mark.parametrize(
+    "name", ["design_changes/correct-new-message", "earlier_changes/correct-settled-primary-seals"]
+)
+def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
+    with patched(copy, DESIGN_CHANGES.parent / f"{name}.patch"):
+        done = small_check(copy, *CHECK)
+
+    assert outcome_of(done)[0] == "changed", done.stderr
+
+
+@pytest.mark.long  # the guide on design changes has a broken edit in each run of CI
+@pytest.mark.parametrize(
+    "name",
+    [*sorted(it.stem for it in DESIGN_CHANGES.glob("harmful-*")), "hard-to-read"],
+)
+def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
+    with patched(copy, DESIGN_CHANGES / f"{name}.patch"):
+        done = copy.run(*CHECK, "-x", "--format", "json", "--out", str(tmp_path))
+        again = copy.run("run", str(tmp_path))
+
+    validator("check").validate(json.loads(done.stdout))
+    assert (outcome_of(done)[0], done.returncode) == ("broken", Exit.BROKEN)
+    assert again.returncode == Exit.OK  # the case expects the breach
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("patch", sorted(DESIGN_CHANGES.glob("correct-*")), ids=lambda it: it.stem)
+def test_a_correct_change_is_not_broken(copy, patch):
+    with patched(copy, patch):
+        done = copy.run(*CHECK, "-x", "--format", "json")
+
+    assert outcome_of(done)[0] == "changed"
+
+
+def test_acknowledging_at_all_replicas_is_a_change(copy):
+    name = "reference/target/store.py"
+    text = (copy.root / name).read_text("utf-8").replace("[segment.majority - 1]", "[-1]")
+    with copy.edited(name, text):
+        done = small_check(copy, *CHECK, "-x")
+
+    assert (outcome_of(done)[0], done.returncode) == ("changed", Exit.BROKEN)
+
+
+@pytest.mark.long
+def test_a_correct_change_is_recorded_and_goes_to_the_proof(tmp_path):
+    own = Checkout(tmp_path)
+    with patched(own, DESIGN_CHANGES / "correct-bounded-replicate.patch"):
+        done = small_check(own, *CHECK[:-1], "--record", runs=200)
+
+    report = json.loads(done.stdout)
+    validator("check").validate(report)
+    assert (done.returncode, report["edit"]["is_recorded"]) == (Exit.OK, True)
+    assert report["edit"]["protocols"][0]["proof"]["lines"]

@@ -1,0 +1,446 @@
+"""The table of Malachi's bugs, the plan of their repairs, and the report on each."""
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from docutils import nodes
+
+from malachi_model.checker.commands.core import findings as command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.model.cases.deviations import known_deviations
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    FIRST,
+    FIXED,
+    reachable_findings,
+    source_of,
+)
+from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, status_of
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.scopes.naming import model_named
+from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
+    LEGEND,
+    SUBJECTS,
+    brief_lines,
+    bug_row,
+    facts_of,
+    model_commands,
+    overview_lines,
+    plan_lines,
+    smallest_fix,
+)
+from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
+from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.tools.site.evidence import findings_page
+from tests.support.outputs.schemas import validator
+from tests.support.searches.shared_searches import shortest_run
+
+HIDING = {
+    "no_acknowledged_record_is_lost",
+    "no_acknowledged_record_is_hidden",
+    "no_cursor_passes_a_promised_record",
+    "no_consumer_is_caught_up_while_records_are_stored",
+    "a_consumer_is_never_stuck",
+    "a_consumer_gets_only_what_was_produced_for_its_keys",
+}
+SECTIONS = ["Context", "Plan", "Risks and open questions", "Verification", "PR"]
+HOLES = [each for each in BUGS.values() if each.hole]
+
+
+def scripts_of(bug):
+    """The scopes of the bug's findings that are reachable in today's Malachi."""
+    return [each.scope for each in reachable_findings(bug.hole) if each.scope]
+
+
+def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed():
+    deviations = [*FIXED, *(name for each in BUGS.values() for name in each.deviations)]
+    scenarios = {name for each in BUGS.values() for name in each.scenarios}
+
+    assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
+    assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
+    assert scenarios <= {each.id for each in shipped_scenarios()}
+    assert all(it.hole or it.scenarios or model_commands(it) or it.no_run for it in BUGS.values())
+    assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
+
+
+def test_every_place_is_a_function_in_a_file_at_a_commit():
+    for place in (it for each in (*BUGS.values(), *PLAN.values()) for it in each.places):
+        assert re.fullmatch(r"\w+\.\w+\??/\d", place)
+        assert re.fullmatch(r"lib/[\w/]+\.ex [0-9a-f]{40}", " ".join(source_of(place)))
+
+
+@pytest.mark.slow_except(every=9)
+@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
+def test_a_hole_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug):
+    broken = {name for scope in scripts_of(bug) for name in shortest_run(scope).broken}
+
+    assert bug.hides == bool(broken & HIDING)
+
+
+def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other(golden):
+    text = "\n".join(overview_lines())
+    first, _, others = text.partition("The other ")
+
+    assert re.findall(r"(?m)^\d\. ([\w-]+):", first) == list(FIRST)
+    assert first.count("Why this rank") == len(FIRST) == 5
+    assert re.findall(r"(?m)^([\w-]+-\w+)  ", others) == [it for it in BUGS if it not in FIRST]
+    assert max(map(len, text.splitlines())) <= 100
+    assert not re.search(r"\bF\d", text)
+    golden("findings", text)
+
+
+def test_the_overview_is_printed_before_the_searches_begin(capsys, monkeypatch):
+    printed = []
+
+    def search_recorded(_):
+        printed.append(capsys.readouterr().out)
+        return RecordResults((), ())
+
+    monkeypatch.setattr(expectations, "search_recorded", search_recorded)
+    monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
+    monkeypatch.setattr(command, "play_model_runs", lambda _: ({}, []))
+
+    assert run(["findings"]) == 0
+    assert set(BUGS) <= set(re.findall(r"[a-z-]+", printed[0]))
+    assert run(["findings", "--all"]) == 0
+    assert "1. expired-range" in printed[1]
+
+
+def test_a_bare_findings_fits_one_screen(golden):
+    lines = "\n".join(brief_lines()).splitlines()
+    lines_of_the_searches = 3
+
+    assert len(lines) + lines_of_the_searches <= 24
+    assert max(map(len, lines)) <= 100
+    golden("findings", lines)
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_first(bug):
+    report = bug_report(bug, None)
+    links = re.findall(r"\.ex:(\d+) at (\w{8})\]\(\S+/blob/\2\w{32}/\S+\.ex#L\1\)", report)
+    first_option = re.search(r"(?m)^\*\*A\. .*", report)[0]
+
+    assert [int(line) for line, _ in links] == [bug.lines[place] for place in bug.places]
+    assert len(bug.steps) >= 3
+    assert all(step in report for step in bug.steps)
+    assert first_option.endswith(smallest_fix(bug))
+    assert "fetch-topic" not in first_option
+    assert "Recommendation: " in report
+    assert bug.fix_in in bug.places or (bug.unrepaired and not bug.fix_in)
+    assert bug.instead or len(planned_repairs(bug)) <= 1
+
+
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_none_of_the_notation_of_the_model_and_no_target_protocol(bug):
+    prose = re.sub(r"(?s)```.*?```", "", bug_report(bug, None))
+
+    assert not re.search(r"\b(f\d|r\d\.s\d|[AF]\d+|[A-Z]{3}-\d+|target|glossary)\b", prose)
+
+
+@pytest.mark.parametrize(
+    ("name", "said"),
+    [
+        ("empty-before-last", "own `BrokerServer`, so it can see the smallest fix. It failed"),
+        ("low-horizon", "own `BrokerServer`, so it can see the smallest fix. It failed"),
+        ("returning-primary", "can see the smallest fix. We wrote it from the source, and never"),
+        ("split-ids", "can see the smallest fix. We have not run it with that fix"),
+        ("gap-before-empty", "The conformance test runs Malachi's own `Broker`"),
+        ("thin-tail", "cannot see the smallest fix, because it only imitates `SelfHealing`"),
+        ("stale-end", "cannot see the smallest fix, because it only imitates `BrokerServer`"),
+        ("late-move", "We have no test"),
+    ],
+)
+def test_a_report_says_whether_its_test_can_see_the_smallest_fix(name, said):
+    assert said in reach_of_test(BUGS[name])
+    assert said in bug_report(BUGS[name], None)
+
+
+@pytest.mark.parametrize("name", FIRST)
+def test_a_bug_to_fix_first_has_a_whole_test_file_in_its_report(name):
+    test = server_test(BUGS[name])
+
+    assert "BrokerServer.start_link" in test
+    assert test in bug_report(BUGS[name], None)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
+def test_the_tests_against_malachis_servers_are_well_formed_elixir(tmp_path):
+    """They need a checkout of Malachi to run."""
+    for bug in (each for each in BUGS.values() if server_test(each)):
+        (tmp_path / f"{bug.name}.exs").write_text(server_test(bug), "utf-8")
+
+    check = ["mix", "format", "--check-formatted", "*.exs"]
+    done = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_manual_ranks_the_same_bugs_first():
+    page = (Path(__file__).parents[4] / "docs" / "reference" / "holes.md").read_text("utf-8")
+
+    assert re.findall(r"(?m)^\d\. `([\w-]+)`", page) == list(FIRST)
+
+
+def test_the_legend_names_exactly_the_bugs_that_were_seen_on_running_nodes():
+    assert {it for it in BUGS if it in LEGEND} == {it.name for it in BUGS.values() if it.on_nodes}
+
+
+@pytest.mark.parametrize(
+    "bug", [it for it in BUGS.values() if it.unrepaired], ids=lambda it: it.name
+)
+def test_a_bug_that_no_repair_closes_says_so_in_the_table_the_plan_and_its_texts(bug):
+    assert bug_row(bug)[-1] == "none"
+    assert bug.name in list(plan_lines())[-1]
+    assert facts_of(bug)["Fix B"].startswith("We know no complete fix.")
+    assert "We know no complete fix." in bug_report(bug, None)
+
+
+def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
+    for bug in (each for each in BUGS.values() if each.repairs and not each.fix):
+        text = facts_of(bug).get("Fix B") or facts_of(bug)["Fix A"]
+        places = [text.index(step.change) for step in PLAN.values() if step.name in bug.repairs]
+
+        assert places == sorted(places), bug.name
+
+
+def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does_not():
+    name = BUGS["short-set"].model_run.replace("run:", "run-repaired:")
+    full = name.replace("the brokers are b1;", "the brokers are b1 b2 b3;")
+
+    assert search(model_named(name)).trace.law.name in HIDING
+    assert search(model_named(full)).trace is None
+
+
+def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(capsys):
+    assert run(["findings", "short-set"]) == 0
+
+    printed = capsys.readouterr().out
+    assert re.search(r"In the model +Its run is below", printed)
+    assert not re.search(r"findings short-set(?! --issue| --fixes)", printed)
+
+
+@pytest.mark.slow
+def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, golden):
+    monkeypatch.setattr(command, "FINDINGS", [command.finding_named("F14")])
+
+    assert run(["findings"]) == 0
+
+    last = capsys.readouterr().out.splitlines()[-1]
+    assert "shows a bug" in last
+    golden("findings", last)
+
+
+def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
+    assert run(["findings", "short-set"]) == 0
+    assert "This violates the property" in capsys.readouterr().out
+
+    harmless = replace(BUGS["short-set"], model_run="run:steps=1: f1 produces a0 at once")
+    monkeypatch.setitem(SUBJECTS, "short-set", harmless)
+
+    assert run(["findings", "short-set"]) == 1
+    assert "its run violates no property" in "".join(capsys.readouterr())
+
+
+@pytest.mark.slow
+def test_the_blank_primary_shows_its_finding_and_names_the_assumptions_that_it_breaks(capsys):
+    assert run(["findings", "blank-primary"]) == 0
+    assert "comes back without its disk" in capsys.readouterr().out
+
+    assert run(["assumptions", "A3"]) == 0
+    assert "In Malachi: group commit" in capsys.readouterr().out
+
+
+def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
+    closed = [name for each in PLAN.values() for name in each.closes]
+    tested = [it.finding for it in STATUSES.values() if it.promise and it.is_reachable]
+
+    assert all({*REPAIRS[it.name].needs} <= {*repairs_after(it.number)} for it in PLAN.values())
+    assert all({*each.repairs} <= PLAN.keys() for each in BUGS.values())
+    assert sorted(closed) == sorted(each.name for each in BUGS.values() if each.repairs)
+    assert sorted(it for each in PLAN.values() for it in each.tests) == sorted(tested)
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=6)
+@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
+def test_a_hole_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
+    """`python -m bench.cross_checks.adoption` searches all scopes after each step."""
+    (step,) = (each for each in PLAN.values() if bug.name in each.closes)
+
+    # This script sets a group back on purpose, which commit-upward refuses.
+    scripts = {step.number: scripts_of(bug)}
+    scripts[len(PLAN)] = [each for each in scripts_of(bug) if "replayed-commit" not in each]
+
+    for steps, scopes in scripts.items():
+        repairs = "+".join(list(PLAN)[:steps])
+        assert [it for it in scopes if shortest_run(f"{it},repairs={repairs}")] == []
+
+
+@pytest.mark.slow
+def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
+    (scope,) = scripts_of(BUGS["low-horizon"])
+
+    assert not shortest_run(f"{scope},repairs=read-horizon")
+    assert "refuses reads" in PLAN["read-horizon"].cost
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("script", BUGS["empty-before-last"].scripts)
+def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(script):
+    assert shortest_run(f"{script}:callers=today")
+    assert not shortest_run(script)
+    assert not shortest_run(f"{script}:callers=today,repairs=orphan-sweep")  # only the fix
+
+
+@pytest.mark.slow
+def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
+    scope = "client-split-during-refresh:callers=today,repairs="
+
+    assert shortest_run(scope + "fetch-topic+known-ends")
+    assert not shortest_run(scope + "+".join(it.name for it in planned_repairs(BUGS["stale-end"])))
+
+
+def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
+    assert run(["findings", "--plan"]) == 0
+
+    steps = capsys.readouterr().out.split("\n\n")
+    golden("findings", next(each for each in steps if ". keep-edge (" in each))
+
+
+def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
+    assert run(["findings", "--plan"]) == 0
+    paragraphs = capsys.readouterr().out.split("\n\n")
+    assert run(["findings", "--plan", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    headings = [
+        each.partition("\n")[0].partition(" (")[0] for each in paragraphs if "Where" in each
+    ]
+    steps = [f"{each['number']}. {each['name']}" for each in report["plan"]]
+    assert [*(each["bug"] for each in report["fixes"]), *steps] == headings
+    assert ", ".join(report["unrepaired"]) in paragraphs[-1]
+
+
+@pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.on_nodes])
+def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_manual(name):
+    docs = Path(__file__).parents[4] / "docs"
+    results = (docs / "performance.md").read_text("utf-8").partition("## On real Malachi")[2]
+    summary = (docs / "reference" / "holes.md").read_text("utf-8").partition("ran as a cluster")[2]
+
+    assert name in LEGEND
+    assert f"`{name}`" in results
+    assert f"`{name}`" in summary.partition("\n")[0]
+
+
+def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
+    """`test_released.py` compares the rows of the findings, so their searches are left out."""
+    monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
+    monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
+
+    assert run(["findings", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    validator("findings").validate(report)
+    sizes = [len(each) for each in (report["causes"], report["bugs"], report["plan"])]
+    assert sizes == [len(CAUSES), len(BUGS), len(PLAN)]
+    assert report["today"]["findings"].keys() == STATUSES.keys()
+
+
+@pytest.mark.slow
+def test_a_named_hole_shows_its_place_and_its_runs_only_with_all(capsys):
+    assert run(["findings", "closed-head"]) == 0
+    short = capsys.readouterr().out
+    assert run(["findings", "closed-head", "--all"]) == 0
+
+    assert "lib/malachi/broker.ex:2148 at 6b689d04" in " ".join(short.split())
+    assert "findings F50" not in short
+    assert "findings F50" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
+    assert run(["findings", "low-horizon", "--out", str(tmp_path)]) == 0
+
+    steps = re.findall(r"(?m)^\d+\. .*", capsys.readouterr().out)
+    assert len(steps) == 7
+    picture = (tmp_path / "low-horizon.svg").read_text("utf-8")
+    assert re.findall(r">(\d+\. [^<]*)</text>", picture) == steps
+    assert run(["run", str(tmp_path)]) == 0
+
+
+def test_a_bug_that_is_no_hole_selects_no_finding(capsys):
+    assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    assert ([it["name"] for it in report["bugs"]], report["findings"]) == (["gap-before-empty"], [])
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=6)
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
+def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
+    assert run(["findings", bug.name, "--issue"]) == 0
+    report = capsys.readouterr().out
+    commands = re.findall(r"(?m)^malachi-model (check .*|findings \S+)$", report)
+
+    assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
+    assert ("machine version" in report) >= ("`fetch-topic`" in report)
+    assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
+    assert VERSION not in report
+    assert ("/issues/269" in report) == (bug.name == "returning-primary")
+    codes = [0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
+    assert [run(shlex.split(each)) for each in commands] == codes
+    assert "holds except for" not in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_the_report_on_the_worst_bug(capsys, golden):
+    assert run(["findings", next(iter(BUGS)), "--issue"]) == 0
+
+    golden("findings", capsys.readouterr().out)
+
+
+@pytest.mark.parametrize(
+    ("given", "code"),
+    [
+        ("--issue", 2),
+        ("--issue F15", 2),
+        ("--issue expired-rang", 2),
+        ("--issue expired-range stale-end", 2),
+        ("--issue expired-range --format json", 2),
+        ("--issue recreated-topic", 5),
+        ("--issue F35", 2),
+        ("--issue F38", 5),
+        ("--plan expired-range", 2),
+        ("--plan --issue", 2),
+    ],
+)
+def test_a_report_or_a_plan_that_cannot_be_given_gets_one_line(given, code, capsys, golden):
+    assert run(["findings", *given.split()]) == code
+    printed = capsys.readouterr()
+
+    assert printed.out == ""
+    golden("findings", printed.err)
+
+
+def test_the_page_of_the_site_begins_with_the_table():
+    page = findings_page()
+    _title, _summary, table, *_ = page.children
+    names = [each.astext() for each in table.findall(nodes.reference)]
+
+    assert names == list(BUGS)
+    assert {*names} <= {each.get("anchor") for each in page.children}

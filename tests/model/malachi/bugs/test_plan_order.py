@@ -1,0 +1,151 @@
+"""Wherever a report or a page lists repairs, it lists them in the order of the plan."""
+
+import json
+import re
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.core import findings as command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.reports.open_bugs import hole_verdicts
+from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
+from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
+    SUBJECTS,
+    bug_row,
+    facts_of,
+    plan_lines,
+)
+from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
+from malachi_model.checker.report.malachi.bugs.explanations import finding_facts
+from malachi_model.checker.tools.explain.other_ids import describe_repair
+from malachi_model.checker.tools.site.evidence import findings_page
+
+ROOT = Path(__file__).resolve().parents[4]
+NAME = rf"(?<![\w-])({'|'.join(REPAIRS)})(?![\w-])"
+NUMBERED = rf"(\d+)\. {NAME}"
+PLAN = {
+    name: int(number) for number, name in re.findall(f"(?m)^{NUMBERED}", "\n".join(plan_lines()))
+}
+"""The steps as `findings --plan` prints them. Everything else is compared with these."""
+
+
+def assert_in_order(names):
+    """Assert that the repairs among `names` are in the order of the repair plan."""
+    steps = [PLAN[each] for each in names if each in PLAN]
+    assert steps == sorted(steps), names
+
+
+def assert_described_in_order(text):
+    """Check a text that describes repairs one by one: their order, numbers and needs."""
+    described = re.findall(rf"{NAME} \((?:REP-\d+, )?step (\d+) of the plan\)", text)
+    assert [(name, str(PLAN[name])) for name, _ in described] == described
+    assert_in_order([name for name, _ in described])
+    for needs in re.findall(r"Adopt it only with [^.]*", text):
+        assert_in_order(re.findall(NAME, needs))
+    return len(described)
+
+
+def test_the_order_has_each_repair_after_those_that_it_needs():
+    assert sorted(ORDER) == sorted(REPAIRS)
+    assert ORDER[: len(ADOPTED) + len(PLAN)] == (*ADOPTED, *PLAN)
+    assert list(PLAN.values()) == list(range(1, len(PLAN) + 1))
+    assert all({*REPAIRS[name].needs} <= {*ORDER[:at]} for at, name in enumerate(ORDER))
+
+
+def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
+    steps = re.split(r"\n\n", "\n".join(plan_lines()))
+    rows = re.findall(
+        r"(?m)^(\S+) .* step (\d+)$", "\n".join(" ".join(bug_row(each)) for each in BUGS.values())
+    )
+
+    assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if each.repairs]
+    for bug, number in rows:
+        (step,) = (each for each in steps if each.startswith(f"{number}. "))
+        assert bug in re.search(r"Closes +(.*)", step)[1].split(", ")
+
+
+def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, monkeypatch):
+    monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
+    monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
+    monkeypatch.setattr(command, "play_model_runs", lambda _: ({}, []))
+
+    assert run(["findings", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    assert [(each["name"], each["number"]) for each in report["plan"]] == list(PLAN.items())
+    for each in (*report["bugs"], *report["causes"]):
+        assert_in_order(each["repairs"])
+    assert sum(assert_described_in_order(each["closed_by"]) for each in report["causes"])
+
+
+def test_explain_and_findings_describe_the_repairs_of_a_bug_hole_or_finding_in_that_order():
+    texts = [" ".join(facts_of(each).values()) for each in SUBJECTS.values()]
+    texts += [" ".join(text for _, text in finding_facts(each)) for each in FINDINGS]
+
+    assert max(map(assert_described_in_order, texts)) > 2
+
+
+def test_explain_gives_a_repair_its_step_and_its_needs_in_that_order():
+    for name in REPAIRS:
+        facts = dict(describe_repair(name))
+
+        assert_in_order([*facts["needs"].split(", "), name])
+        assert re.findall(r"^step (\d+)", facts.get("the plan", "")) == (
+            [str(PLAN[name])] if name in PLAN else []
+        )
+
+
+def test_a_bug_report_asks_for_its_changes_in_that_order():
+    for bug in (each for each in BUGS.values() if each.repairs and each.instead):
+        option = re.search(r"(?m)^\*\*B\. .*", bug_report(bug, None))[0]
+        own, _, before = option.partition("This builds on")
+
+        assert re.findall(rf"The repair `{NAME}`", own) == list(bug.repairs)
+        assert_in_order(re.findall(rf"the repair `{NAME}`", before))
+
+
+@pytest.mark.slow
+def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
+    several = [it.finding for it in STATUSES.values() if it.promise and len(it.repairs) > 1]
+
+    assert run(["findings", *several, "--exunit", str(tmp_path)]) == 0
+
+    files = (re.sub(r"\n *# ", " ", each.read_text()) for each in tmp_path.glob("*_test.exs"))
+    comments = [each for text in files for each in text.split("@tag finding:")]
+    assert max(map(assert_described_in_order, comments)) > 1
+
+
+def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
+    documented = ProbeResults({each.scenario.id: "documented" for each in probes()})
+
+    lacking = [each.reason.partition("It lacks ")[2] for each in hole_verdicts(documented)]
+
+    assert max(each.count(",") for each in lacking) > 2
+    for each in lacking:
+        assert_in_order(each.split(", "))
+
+
+def test_the_site_has_the_whole_plan():
+    (plan,) = (each for each in findings_page().children if each.get("anchor") == "plan")
+
+    assert re.findall(NUMBERED, plan.astext()) == [(str(at), name) for name, at in PLAN.items()]
+
+
+def test_the_manual_gives_a_repair_no_other_number_and_shows_the_steps_in_order():
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "spec").rglob("*.md")]
+    text = "\n".join(each.read_text("utf-8") for each in pages)
+    headings = [PLAN[name] for _, name in re.findall(rf"(?m)^{NUMBERED} \(REP", text)]
+
+    assert {(name, int(at)) for at, name in re.findall(NUMBERED, text)} <= PLAN.items()
+    assert headings
+    assert all(first < second for first, second in pairwise(headings))

@@ -1,0 +1,34 @@
+"""Each start of the open search shows a defect that needs two or three mechanisms."""
+
+import pytest
+
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.defects.seeding import model_with
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.scopes.counts import recorded_counts
+from malachi_model.checker.model.scopes.defect_harms import HARMS
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import search
+from testbed.defects.interactions import HARMFUL, replay_keeps_only_the_last_commit_of_a_group
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.long_except(every=7)
+@pytest.mark.parametrize(("defect", "rule", "start"), HARMFUL)
+def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
+    report = search(model_with(start, {rule: defect}, findings=tolerated_findings(start)))
+
+    assert report.trace.law.name in HARMS
+    assert scope_named(start).level is Level.QUICK
+
+
+def test_a_defect_behind_a_hole_shows_in_the_count_of_that_hole():
+    changes = {"replay_journal": replay_keeps_only_the_last_commit_of_a_group}
+
+    report = search(
+        model_with("open-grouped", changes, findings=tolerated_findings("open-grouped"))
+    )
+
+    recorded = recorded_counts()["open-grouped"]["hole stale-replay"].judged
+    assert dict(report.known)["stale-replay"] > int(recorded)

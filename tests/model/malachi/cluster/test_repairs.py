@@ -1,0 +1,453 @@
+"""The repaired protocol: each repair does what its clause says, and none can be left out."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.calls.repairs import (
+    REPAIRS,
+    add_repairs,
+    with_dependencies,
+)
+from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
+from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
+from malachi_model.checker.model.malachi.cluster.model import scripted_model
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.defects.seeding import judged_by
+from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.scopes.naming import (
+    parse_name,
+    rules_of,
+    scope_entries,
+    settings_named,
+)
+from malachi_model.checker.model.scopes.defect_harms import HARMS
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import search
+from malachi_model.reference import repairs
+from malachi_model.reference.vnodes import merged
+from malachi_model.spec.clauses import clause_of, page
+from malachi_model.spec.commands import (
+    WHILE_ACTIVE,
+    ReplaceSegmentReplicas,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import Ok, Refusal
+
+WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
+"""It notes which holes open, and lets nothing pass."""
+SHOWN_IN = {
+    "fetch-topic": "empty",
+    "no-replay": "operated:kinds=commit+topic+refresh",
+    "keep-topics": "operated:kinds=commit+topic+refresh",
+    "open-at-edge": "lagging:kinds=produce+stop+failover+refresh",
+    "pass-closed": "rolled",
+    "read-horizon": "lagging:kinds=produce+stop+read",
+    "steady-horizon": "rolled",
+    "known-ends": "split",
+    "any-replica": "replicated:kinds=roll+stop",
+    "keep-edge": "expired",
+    "new-range-ids": "operated",
+    "commit-upward": "operated:kinds=commit",
+    "fixed-head": "lagging:kinds=produce+move+stop",
+    "listed-replicas": "lagging:kinds=produce+move+read",
+    "expected-replicas": "single",
+    "fence-primary": "lagging:kinds=failover+restart",
+    "enough-fences": "pair",
+    "keep-latch": "expired",
+    "orphan-sweep": "expired:kinds=produce+roll+expire",
+    "write-back": "lagging:kinds=produce+roll+stop",
+    "confirm-end": "lagging:kinds=produce+stop",
+    "topic-versions": "operated:kinds=commit+topic",
+    "numbered-removals": "orders:kinds=move",
+    "wipe-first": "orders:kinds=produce+topic",
+}
+"""The start, and the kinds of acts, with which the open search misses each repair."""
+NO_SPARE = {"any-replica", "confirm-end"}
+"""The audit heals these holes away if a broker is spare."""
+
+
+def strictly(name, rules=None, laws=(), **settings):
+    """Search a named script with no known bug excused, optionally for some invariants only."""
+    world = settings_named(name)
+    model = scripted_model(
+        name, replace(world.script, **settings), world.faults, rules or rules_of(name), WATCHFUL
+    )
+    return search(judged_by(model, laws) if laws else model)
+
+
+@pytest.mark.slow_except("enough-fences")
+@pytest.mark.long_except(every=8)
+@pytest.mark.parametrize("repair", REPAIRS)
+def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
+    start, _, kinds = SHOWN_IN[repair].partition(":")
+
+    name = f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}"
+
+    report = strictly(name, laws=HARMS, **({"brokers": 3} if repair in NO_SPARE else {}))
+
+    opened = report.trace.moves[-1].parts["history"].holes
+    assert [each for each in CAUSES if each.name in opened and repair in each.repairs]
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=2)
+@pytest.mark.parametrize("start", ["rolled", "split"])
+def test_fetching_the_topic_only_after_a_refusal_is_not_enough(start):
+    """[REP-1] The cheaper repair: only a refusal brings the topic."""
+
+    def on_refusal(fetch, newest, held, command, reply):
+        bring = fetch if isinstance(reply, Refusal) else RAFT.bring
+        return bring(newest, held, command, reply)
+
+    name = f"open-{start}-repaired:faults=0"
+
+    cheaper = with_changes(add_repairs(RAFT), {"bring": on_refusal})
+    unwatched = replace(cheaper, repairs=cheaper.repairs - {"fetch-topic"})  # only harm counts
+
+    assert strictly(name, unwatched, HARMS).trace is not None
+
+
+@pytest.mark.slow
+def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, golden):
+    scopes = with_repairs(tuple(REPAIRS), scopes_named([]), are_named=False)
+    scripts = [each for each in scopes if not settings_named(each.name).script.acts]
+    refused = {
+        name: each["refused_by"] for name, each in scope_entries().items() if "refused_by" in each
+    }
+
+    assert len(scripts) > 60
+    assert [each.name for each in scripts if strictly(each.name).verdict != "holds"] == []
+    assert {
+        parse_name(each.name).world: "".join(REPAIRS.keys() - parse_name(each.name).repairs)
+        for each in scripts
+        if "without" in each.name
+    } == refused
+    for name in refused:
+        trace = search(scope_named(f"{name}-repaired").build()).trace
+        assert trace.law.name == "no_request_fails_without_a_cause"
+    golden("check", capsys.readouterr().err, *refused)
+
+
+def test_the_chapter_the_holes_and_the_code_name_the_same_repairs():
+    rows = re.findall(r"(?m)^\| `(.+?)` \| (\S+) \|.+?\|.+?\|(.*?)\|", page("repairs"))
+
+    assert [
+        (name, clause, tuple(re.findall("`(.+?)`", needs))) for name, clause, needs in rows
+    ] == [(each.name, each.clause, each.needs) for each in REPAIRS.values()]
+    assert all(clause_of(each.clause).sentence for each in REPAIRS.values())
+    assert {(each.hole, each.repair) for _, each in OPENINGS} == {
+        (each.name, repair) for each in CAUSES for repair in each.repairs
+    }
+    assert {repair for each in CAUSES for repair in each.repairs} == REPAIRS.keys()
+
+
+# Each clause, as a short run
+
+
+class Played:
+    """The end of a script under all repairs, which must break nothing."""
+
+    def __init__(self, *acts, together=(), last=(), **settings):
+        script = Script(first=acts, together=together, last=last, **settings)
+        model = scripted_model("", script, 0, add_repairs(RAFT))
+        assert search(model).trace is None
+        self.parts, self.said = dict(model.initial), []
+        while ways := [way for step in model.steps for way in step.rule(*self.parts.values())]:
+            self.said.append(ways[0].label)
+            self.parts = dict(zip(self.parts, ways[0].values, strict=True))
+        self.last = self.said[-1].partition(": ")[2]
+
+    def listed(self, who="control"):
+        """Each segment of a view: range, sequence, start, length and replicas."""
+        view = self.parts[who] if who == "control" else self.parts[who].view
+        return [
+            (each.range_id.seq, each.seq, one.start_offset, one.length, " ".join(one.replica_set))
+            for each, one in sorted(merged(view).segments.items())
+        ]
+
+
+WRITTEN = ("f1 produces p0", "f2 refreshes")
+THREE = {"brokers": 3, "replicas": 3}
+
+
+def test_a_reply_updates_the_view_of_its_own_topic_only():
+    """[REP-1]"""
+    run = Played("f2 creates u", "f2 produces a0", "f1 rolls", "f1 produces b0")
+
+    assert run.listed("f1") == run.listed() == [(0, 0, 0, 1, "b1"), (0, 1, 1, None, "b1")]
+    assert [*merged(run.parts["f1"].view).topics] == ["t"]
+
+
+def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
+    """[REP-2]"""
+    overtaken = Played(
+        together=(("f1 refreshes",), ("f1 produces a0 at once",)), last=("the audit",)
+    )
+    rebound = Played("f1 binds t to anywhere", "f2 binds t to zones", "f1 refreshes", "f1 is asked")
+
+    assert overtaken.last == "r0 gives a0 x0 x_"
+    assert "policy of t: zones" in rebound.last
+
+
+def test_a_command_that_undoes_another_outlasts_an_older_read():
+    """[REP-2]"""
+    script = settings_named("client-unjournaled").script
+
+    run = Played(*script.first, together=script.together, last=script.last)
+
+    assert run.last == "keys of t: 4"
+
+
+def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
+    """[REP-1, REP-2]"""
+    script = settings_named("client-unknown-range").script
+
+    run = Played(*script.first, together=script.together, last=script.last)
+
+    assert "g in r1 of t: 0.2" in run.last
+
+
+def test_a_commit_shows_in_a_view_that_was_read_during_a_migration():
+    """[REP-1]"""
+    script = settings_named("client-held-view").script
+
+    assert "g in r0 of t: 0.1" in Played(*script.first, last=script.last).last
+
+
+def test_a_topic_stays_when_its_new_vnode_is_silent():
+    """[REP-3]"""
+    script = settings_named("client-new-vnode").script
+
+    run = Played(*script.first, last=script.last, vnodes=script.vnodes)
+
+    assert "keys of t: 4" in run.last
+
+
+def test_a_segment_opens_at_the_edge_whatever_the_counter_says():
+    """[REP-4]"""
+    failed = "f2 produces q0, but it misses every follower"
+    sealed = "f2 fails over from b1, but seal_segment gets no answer"
+
+    run = Played(*WRITTEN, failed, sealed, "things settle", "f2 produces i0", **THREE)
+
+    assert run.listed()[-1] == (0, 1, 1, None, "b1 b2 b3")
+
+
+@pytest.mark.parametrize("waits", ["", " and waits"])
+def test_a_refused_producer_goes_on_to_the_next_segment(waits):
+    """[REP-5]"""
+    run = Played(*WRITTEN, "f1 rolls", f"f2 produces i0{waits}", f"f2 produces j0{waits}")
+
+    assert run.said[-2].endswith("fails with sealed")
+    assert run.last == "f2 acknowledges j0"
+
+
+@pytest.mark.parametrize("learns", [(), ("f1 refreshes",), ("f1 restarts",)])
+def test_a_record_without_a_majority_is_not_served(learns):
+    """[REP-6]"""
+    failed = "f1 produces q0, but it misses every follower"
+
+    run = Played(*WRITTEN, failed, *learns, "the consumer reads through f1", **THREE)
+
+    assert run.last == "r0 gives p0"
+
+
+def test_a_recovery_takes_only_an_end_that_no_silent_replica_can_change():
+    """[REP-6]"""
+    segment = next(iter(merged(Played(*WRITTEN, **THREE).parts["control"]).segments.values()))
+
+    assert repairs.durable_end(segment, {"b1": 5, "b2": 4, "b3": 2}) == 4
+    assert repairs.durable_end(segment, {"b1": 5, "b2": 5}) == 5
+    assert repairs.durable_end(segment, {"b1": 5, "b2": 4}) is None
+    assert repairs.durable_end(replace(segment, replica_set=()), {"b1": 5}) is None
+    assert repairs.durable_end(segment, {"b2": 4, "b3": 4}) is None
+
+
+def test_a_late_seal_hides_no_record():
+    """[REP-7]"""
+    script = settings_named("client-late-seal-no-head").script
+
+    assert (
+        Played(*script.first, together=script.together, last=script.last).last == "r0 gives p0 q0"
+    )
+
+
+def test_an_ancestor_is_read_to_its_edge_before_any_recovery():
+    """[REP-8]"""
+    unseen = "f1 produces q0", "f1 splits r0", "f2 refreshes its view"
+
+    run = Played(*WRITTEN, *unseen, "the consumer reads through f2")
+
+    assert run.last == "r1 gives p0 q0; r2 gives nothing"
+
+
+def test_a_short_copy_is_passed_and_a_missing_record_is_an_error():
+    """[REP-9]"""
+    damaged = *WRITTEN, "f1 rolls", "the copies at b1 are damaged", "the consumer reads through f1"
+
+    assert Played(*damaged, **THREE).last == "r0 gives p0"
+    assert Played(*damaged).last == "r0 gives nothing, then sealed_segment_unreadable"
+
+
+def test_a_range_that_has_expired_keeps_its_edge_and_its_ids():
+    """[REP-10]"""
+    expired = "f1 rolls", "f1 expires what is more than 0 records"
+
+    run = Played("f1 produces p0", *expired, "f2 produces i0", "f2 produces j0")
+
+    assert run.listed() == [(0, 0, 1, 0, "b1"), (0, 1, 1, None, "b1")]
+
+
+def test_a_topic_that_is_created_again_gets_new_range_ids():
+    """[REP-11]"""
+    run = Played("f1 splits r0", "f1 deletes t and creates it again", "f1 produces a0")
+
+    assert run.listed() == [(3, 0, 0, None, "b1")]
+
+
+def test_a_commit_that_would_move_a_group_back_is_refused():
+    """[REP-12]"""
+    run = Played("f1 commits r0 at 0.2 for g", "f2 commits r0 at 0.1 for g in vain", "f2 is asked")
+
+    assert "g in r0 of t: 0.2" in run.last
+
+
+def test_a_head_keeps_its_replicas_in_the_log_and_in_the_cache():
+    """[REP-13, REP-14]"""
+    run = Played(*WRITTEN, "f1 tries to move r0.s0 to b2", "f1 produces q0", brokers=2)
+
+    assert run.listed() == [(0, 0, 0, None, "b1")]
+    assert [each.replica_set for each in run.parts["f1"].heads.values()] == [("b1",)]
+
+
+def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
+    """[REP-14] b2 is not fenced, and would acknowledge b0 above the edge of s0."""
+    moved = "f1 rolls", "f1 produces a0", "f1 replaces b1 by b4 in r0.s0"
+    heard = "f2 tries to move r0.s1 to b1 b2 b4"
+    first = ("f1 produces p0", "f2 refreshes", "f2 produces q0", *moved, heard, "f2 produces b0")
+
+    report = search(
+        scripted_model("it", Script(first, brokers=4, replicas=3), 0, add_repairs(RAFT))
+    )
+
+    assert report.verdict == "holds"
+
+
+def test_a_late_move_is_refused_even_if_the_replica_has_moved_back():
+    """[REP-15]"""
+    late = "f1 replaces b1 by b2 in r0.s0, but set_segment_replicas is late"
+    moves = late, "f1 replaces b1 by b2 in r0.s0", "f1 replaces b2 by b1 in r0.s0"
+
+    run = Played("f1 produces p0", "f1 rolls", *moves, brokers=2)
+
+    assert run.said[-1] == "a late set_segment_replicas is refused"
+    assert run.listed() == [(0, 0, 0, 1, "b1")]
+
+
+def test_a_late_move_of_a_head_is_refused_after_its_seal():
+    """[REP-13, REP-15]"""
+    late = "f1 tries to move r0.s0 to b1 b3, but set_segment_replicas is late"
+
+    run = Played("f1 produces p0", late, "f1 rolls", brokers=3, replicas=2)
+
+    assert run.said[-1] == "a late set_segment_replicas is refused"
+    assert run.listed() == [(0, 0, 0, 1, "b1 b2")]
+
+
+@pytest.mark.parametrize(
+    ("is_sealed", "moves", "is_taken"),
+    [(False, WHILE_ACTIVE, True), (False, 1, False), (True, WHILE_ACTIVE, False), (True, 0, True)],
+)
+def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, moves, is_taken):
+    """[REP-15]"""
+    view = Played("f1 produces p0", *["f1 rolls"][:is_sealed]).parts["control"]
+    (segment,) = merged(view).segments
+    command = ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
+
+    assert (repairs.replace_only_the_expected(RAFT.command, view, command)[1] == Ok()) is is_taken
+
+
+@pytest.mark.parametrize(
+    ("acts", "seals", "moves"),
+    [((), False, WHILE_ACTIVE), ((), True, 0), (("f1 rolls",), False, 0)],
+)
+def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, seals, moves):
+    """[REP-15]"""
+    front = Played("f1 produces p0", *acts).parts["f1"]
+    (segment,) = merged(front.view).segments
+    plan = *[SealSegment(segment, 1, 52, 0)][:seals], SetSegmentReplicas(segment, ("b2",))
+
+    sent = repairs.heal_naming_the_old_set(lambda _, commands, __: commands, front, plan, None)
+
+    assert sent[-1] == ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
+
+
+@pytest.mark.parametrize("deletes", ["f1 deletes t", "f1 deletes t and creates it again"])
+def test_a_frontend_may_tell_of_expired_records_until_it_hears_that_the_topic_is_deleted(deletes):
+    expired = "f1 produces p0", "f1 rolls", "f2 expires what is more than 0 records"
+
+    run = Played(*expired, deletes, "the consumer reads through f2")
+
+    assert run.last == "r0 gives nothing, skips 1 of r0"
+
+
+def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segment():
+    """[PRD-29]"""
+    again = "f1 rolls, but the fence fails", "f1 produces b0"
+    script = Script(("f1 produces p0",), (("f1 produces a0",), ("f1 rolls",), again))
+
+    assert search(scripted_model("", script, 0, add_repairs(RAFT))).verdict == "holds"
+
+
+def test_a_head_with_a_fenced_follower_is_sealed():
+    """[REP-16]"""
+    broken_off = "f1 fails over from b1, but the fence does not reach b3"
+
+    assert Played(*WRITTEN, "f1 looks for orphaned fences", **THREE).listed()[0][3] is None
+    assert Played(*WRITTEN, broken_off, "f1 looks for orphaned fences", **THREE).listed()[0][3] == 1
+
+
+@pytest.mark.parametrize("dead", ["b1", "b2"])
+def test_one_of_two_replicas_is_enough_for_a_failover_and_one_of_three_is_not(dead):
+    """[REP-17]"""
+    pair = Played(*WRITTEN, f"{dead} stops", "f1 fails over", brokers=2, replicas=2)
+    triple = Played(*WRITTEN, f"{dead} stops", "b3 stops", "f1 fails over", **THREE)
+
+    assert (pair.listed()[0][3], triple.listed()[0][3]) == (1, None)
+
+
+def test_a_deleted_copy_refuses_a_batch():
+    """[REP-18]"""
+    run = Played(*WRITTEN, "f1 rolls", "f1 expires what is more than 0 records", "f2 produces i0")
+
+    assert run.last == "i0 fails with sealed"
+
+
+def test_copies_that_nobody_lists_are_deleted_and_no_others():
+    """[REP-19]"""
+    unanswered = "f1 expires what is more than 0 records, but delete_segment gets no answer"
+
+    run = Played(
+        *WRITTEN, "f1 rolls", "f1 produces q0", unanswered, "f1 finds what is older than 9"
+    )
+
+    held = [
+        each for one in run.parts["disks"].values() for log in one.values() for each in log.records
+    ]
+    assert [each.value for each in held] == [b"q0"]
+
+
+@pytest.mark.slow
+@pytest.mark.long_except(every=12)
+@pytest.mark.parametrize("repair", REPAIRS)
+def test_a_repair_can_be_adopted_alone_with_what_it_needs(repair):
+    """`python -m bench.cross_checks.adoption` searches all scopes."""
+    names = "+".join(with_dependencies([repair]))
+
+    for scope in ("open-single:", "open-expired:acts=2,", "open-pair:acts=2,"):
+        assert search(scope_named(f"{scope}repairs={names}").build()).verdict == "holds"

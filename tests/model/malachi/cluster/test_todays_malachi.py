@@ -1,0 +1,183 @@
+"""Today's callers as a setting of the cluster, and what `findings` says of each hole with them."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.today import STATUSES
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
+from malachi_model.checker.model.malachi.cluster.model import ScriptSpace, scripted_model
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.stepping import Stepper
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.malachi.bugs.checklist import PARTS, checklist
+from malachi_model.checker.search.explore import search
+from tests.support.outputs.schemas import validator
+from tests.support.searches.shared_searches import shortest_run
+
+SCRIPTED = [each for each in STATUSES.values() if each.scope]
+each_scripted = pytest.mark.parametrize("status", SCRIPTED, ids=lambda each: each.finding)
+
+
+def told(*acts, callers="today", **settings):
+    """Return what the trace says of each act, when they happen one after the other."""
+    script = Script(first=acts, last=(), callers=callers, **settings)
+    space = ScriptSpace(
+        script,
+        0,
+        Stepper(script.setup, with_todays_behaviour(RAFT) if callers == "today" else RAFT),
+    )
+    state, labels = space.first, []
+    while moves := space.moves(state):
+        labels.append(space.label(state, moves[0]).partition(": ")[2])
+        state = moves[0][1]
+    return labels
+
+
+@pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=5)
+@each_scripted
+def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_code(status):
+    assert (shortest_run(status.scope) is not None) == status.is_in_code
+
+
+@pytest.mark.slow_except(every=10)
+@pytest.mark.long_except(every=10)
+@each_scripted
+def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is_new(status):
+    assert (shortest_run(status.scope.partition(":")[0]) is None) == status.is_new
+
+
+@pytest.mark.slow_except(every=9)
+@pytest.mark.long_except(every=9)
+@pytest.mark.parametrize(
+    "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
+)
+def test_a_reachable_finding_opens_a_hole_that_its_repairs_close(status):
+    found = shortest_run(status.scope)
+    moments = found.moments
+    opened = {it.name for each in moments for it in each.facts if isinstance(it, facts.HoleOpened)}
+    repairs = with_dependencies(status.repairs)
+
+    assert any({*each.repairs} & {*repairs} for each in CAUSES if each.name in opened)
+    assert shortest_run(f"{status.scope},repairs={'+'.join(repairs)}") is None
+
+
+def test_only_the_leader_writes_and_serves_a_head():
+    said = told("f2 produces a0", "the consumer reads through f2")
+
+    assert said == ["f2 redirects to f1; f1 acknowledges a0", "f2 redirects to f1; r0 gives a0"]
+
+
+def test_each_range_is_read_at_its_own_leader():
+    start = ("f1 splits r0", "f1 produces a0", "f1 rolls", "things settle", "f1 produces b0 c2")
+    *_, read = told(
+        *start, "things settle", "a new consumer reads through f1", brokers=2, leaders="alternating"
+    )
+
+    assert read == "r2 gives c2; f1 redirects to f2; r1 gives a0 b0"
+
+
+def test_a_refresh_ends_the_second_primary_of_f60():
+    acts = ("f2 hears that the brokers are b2", "f1 produces a0", "f2 produces b0", "f2 refreshes")
+
+    assert told(*acts, "f2 produces c0", brokers=2)[-1] == "f2 redirects to f1; f1 acknowledges c0"
+
+
+def test_the_horizon_serves_a_sealed_segment_without_a_counter_which_f28_lacks():
+    acts = ("f1 produces a0", "f1 rolls", "f2 refreshes its view", "the consumer reads through f2")
+
+    assert told(*acts)[-1] == "r0 gives a0"
+    assert told(*acts, callers="documented")[-1] == "r0 gives nothing"
+
+
+def test_after_a_restart_the_horizon_is_what_a_majority_holds():
+    acts = ("f1 produces a0", "f1 produces b0, but it misses every follower", "f1 restarts")
+
+    assert told(*acts, "the consumer reads through f1", brokers=3, replicas=3)[-1] == "r0 gives a0"
+
+
+def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
+    old = (
+        "f1 produces a0 b0",
+        "the consumer reads through f1",
+        "f1 deletes t and creates it again",
+    )
+    read = "the consumer reads through f1"
+    said = told(*old, "f1 restarts", "f1 produces c0", read, "f1 produces d0 e0", read)
+
+    assert said[-3] == "r0 gives nothing, then invalid_position"
+    assert said[-1] == "r0 gives e0; not delivered: c0 d0"
+
+
+@pytest.mark.parametrize(("callers", "is_broken"), [("documented", True), ("today", False)])
+def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_broken):
+    together = (("f1 refreshes",), ("f1 refreshes",), ("f1 commits r0 at 0.1 for g",))
+    script = Script(together=together, last=("f1 is asked",), frontends=1, callers=callers)
+    model = scripted_model(
+        "overlap", script, 0, with_todays_behaviour(RAFT) if callers == "today" else RAFT
+    )
+
+    assert (search(model).trace is not None) == is_broken
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
+@pytest.mark.parametrize("start", ["single", "expired", "pair", "empty", "rolled"])
+def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
+    assert search(scope_named(f"open-{start}:callers=today,acts=2").build()).trace is None
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["roll:callers=today", "open-pair:callers=tomorrow", "open-pair-authoritative:callers=today"],
+)
+def test_an_invalid_callers_setting_is_refused(name, capsys, golden):
+    assert run(["check", name]) == 2
+    golden("check", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_a_named_finding_says_what_it_is_today(capsys, golden):
+    assert run(["findings", "F62"]) == 0
+    golden("findings", capsys.readouterr().out, "today:")
+    assert run(["findings", "F62", "F72", "--format", "json"]) == 0
+    report = json.loads(capsys.readouterr().out)
+
+    assert validator("findings").is_valid(report)
+    assert report["today"]["findings"]["F62"]["verdict"] == "fixed"
+    assert report["today"]["holes"]["late-move"]["evidence"] == "modelled"
+
+
+def test_a_verdict_that_the_search_refutes_fails_the_command(monkeypatch, capsys):
+    monkeypatch.setitem(STATUSES, "F62", replace(STATUSES["F62"], verdict="reachable"))
+
+    assert run(["findings", "F62"]) == 1
+    assert "F62 with today's callers: it is listed as reachable" in "".join(capsys.readouterr())
+
+
+def test_the_checklist_has_every_question_and_fits_one_page(capsys):
+    assert run(["assumptions", "--checklist"]) == 0
+    asked = [line for line in capsys.readouterr().out.splitlines() if line.startswith("- [ ] ")]
+    questions = [each for part in PARTS for each in part["questions"]]
+
+    for line, each in zip(asked, questions, strict=True):
+        assert f"({each['of']})" in line
+        assert ("Not today" in line) == each.get("is_broken", False)
+    assert len(list(checklist())) <= 45
+
+
+def test_the_checklist_asks_for_each_assumption_that_an_invariant_rests_on():
+    asked = {each["of"]: each for part in PARTS for each in part["questions"]}
+    needed = {each.name for each in ASSUMPTIONS if each.law}
+
+    assert needed - asked.keys() == {"A18"}  # F14 asks what makes up for it
+    assert not any(STATUSES[name].is_reachable for name in asked.keys() - needed)
+    assert asked["A21"]["is_broken"]

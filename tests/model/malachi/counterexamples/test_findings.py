@@ -1,0 +1,293 @@
+"""Each finding's claims: the rules that permit it, its fix, and the scopes that were searched."""
+
+import json
+import re
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from malachi_model.checker.commands.core import findings as findings_command
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, SuspectedArea
+from malachi_model.checker.model.malachi.calls.rules import NOW
+from malachi_model.checker.model.malachi.calls.rules import Rules as SharedRules
+from malachi_model.checker.model.malachi.counterexamples.assumptions import assumption_named
+from malachi_model.checker.model.malachi.counterexamples.findings import (
+    FINDINGS,
+    Finding,
+    Remedy,
+    RemedyResult,
+    StillFails,
+    finding_named,
+    model_with_invariant,
+    try_remedy,
+)
+from malachi_model.checker.model.malachi.mechanisms.goals import every_batch_is_acknowledged
+from malachi_model.checker.model.malachi.scopes.building import build_model as shared_world
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Goal
+from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import vnodes
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.clauses import clause_of
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply, Refusal
+from tests.support.outputs.schemas import validator
+
+LARGE = 45_000
+"""Larger worlds are searched by `malachi-model findings --remedies` alone."""
+
+
+def remedy_of(finding: Finding) -> Remedy:
+    """The remedy of a finding that has one."""
+    assert finding.remedy is not None
+    return finding.remedy
+
+
+REMEDIED = [each for each in FINDINGS if each.remedy is not None]
+SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
+
+
+@pytest.mark.slow_except("F64")
+@pytest.mark.long_except(every=8)
+@pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
+def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) -> None:
+    closed = try_remedy(finding, finding.scope)
+
+    assert closed is not None
+    assert closed.problems == ()
+    assert closed.states == remedy_of(finding).states
+
+
+@pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
+def test_each_step_of_a_finding_cites_a_rule_or_an_assumption(finding: Finding) -> None:
+    grounds = finding.grounds()
+
+    assert len(grounds) == finding.steps
+    assert all(ground.clauses or ground.assumed for ground in grounds)
+    assert all(clause_of(each).sentence for ground in grounds for each in ground.clauses)
+    assert {each for ground in grounds for each in ground.assumed} == set(finding.assumes)
+    assert finding.seen_as
+
+
+@pytest.mark.parametrize("finding", REMEDIED, ids=lambda finding: finding.name)
+def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
+    remedy = remedy_of(finding)
+    fallen = {each.scope or finding.scope for each in (*remedy.gives_up, *remedy.leaves)}
+
+    assert all(scope_named(scope) is not None for scope in remedy.elsewhere)
+    assert fallen <= {finding.scope, *remedy.elsewhere}
+    assert all(each.reason for each in (*remedy.gives_up, *remedy.leaves))
+
+
+def test_every_finding_has_a_remedy_or_belongs_to_a_hole_with_repairs() -> None:
+    assert all(each.remedy or hole_of(each.name).repairs for each in FINDINGS)
+
+
+def small(name: str) -> Finding:
+    """The finding with this name, which must exist."""
+    finding = finding_named(name)
+    assert finding is not None
+    return finding
+
+
+def with_remedy(finding: Finding, **changed: object) -> Finding:
+    """The finding with some fields of its fix changed."""
+    remedy = replace(remedy_of(finding), **changed)
+    return replace(finding, remedy=remedy)
+
+
+def problems_of(finding: Finding) -> tuple[str, ...]:
+    """Search the finding's scope with its fix, and return where the fix's claims are wrong."""
+    closed = try_remedy(finding, finding.scope)
+    assert closed is not None
+    return closed.problems
+
+
+def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golden) -> None:
+    finding = small("F29")
+    held = StillFails("only_a_sealed_segment_is_removed", "a test")
+
+    (given_up,) = problems_of(with_remedy(finding, gives_up=(held,)))
+    left = problems_of(with_remedy(finding, leaves=(held,)))
+
+    assert (len(left), left[0]) == (2, given_up)
+    golden("findings", left, held.law)
+
+
+def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
+    finding = small("F29")
+    nothing = partial(model_with_invariant, finding.law, "authoritative", {}, {})
+
+    (problem,) = problems_of(with_remedy(finding, build=nothing))
+
+    golden("findings", problem, finding.law)
+
+
+def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
+    """[RFR-8] Whoever installs nothing takes no view back, and learns nothing either."""
+    finding = small("F20")
+    frozen = {"install": lambda _, front, *_read: front}
+
+    problems = problems_of(
+        with_remedy(
+            finding, build=partial(model_with_invariant, finding.law, "authoritative", frozen, {})
+        )
+    )
+
+    assert any(each.startswith("it breaks a_refresh_empties_the_journal") for each in problems)
+
+
+def test_a_fix_is_reported_if_its_state_count_differs_from_the_record(golden) -> None:
+    (problem,) = problems_of(with_remedy(small("F25"), states=remedy_of(small("F25")).states + 1))
+
+    golden("findings", problem)
+
+
+@pytest.mark.slow
+def test_the_remedies_option_checks_fixes_and_reports_them_as_json(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["findings", "F26", "--remedies", "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("remedies").validate(report)
+    assert code == Exit.OK
+    assert report["remedies"][0]["scope"] == "lateness"
+    assert not any(each["problems"] for each in report["remedies"])
+
+
+@pytest.mark.slow_except(every=2)
+@pytest.mark.long_except(every=4)
+@pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
+def test_a_suspected_area_names_existing_findings_assumptions_and_exhaustive_scopes(
+    place: SuspectedArea,
+) -> None:
+    sizes = {scope.name: scope.size for scope in SCOPES}
+
+    assert place.findings
+    assert all(finding_named(each) is not None for each in place.findings)
+    assert all(assumption_named(each) is not None for each in place.assumptions)
+    assert place.sound
+    for each in place.sound:
+        if each.closed_by:
+            finding = small(each.closed_by)
+            closed = try_remedy(finding, each.scope)
+            assert each.scope in remedy_of(finding).elsewhere
+            assert closed is not None
+            assert (closed.problems, closed.states) == ((), each.states)
+        else:
+            assert sizes[each.scope] is not None
+
+
+def test_only_the_listed_findings_are_outside_all_suspected_areas() -> None:
+    placed = {name for place in PLACES for name in place.findings}
+
+    others = {finding.name for finding in REMEDIED} - placed
+
+    assert others == {"F2", "F4", "F12", "F24", "F25", "F28", "F36", "F39", "F41", "F42"} | {
+        "F50",
+        "F52",
+        "F53",
+    }
+
+
+def test_the_places_option_prints_the_suspected_areas(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["findings", "--places"])
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK
+    (place,) = [each for each in re.split(r"\n(?=\S)", said) if "F31 READ-THEN-CUT" in each]
+    golden("findings", place)
+
+
+def test_the_json_of_the_suspected_areas_matches_its_schema(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    code = run(["findings", "--places", "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    validator("places").validate(report)
+    assert code == Exit.OK
+    assert len(report["places"]) == len(PLACES)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["F2", "--places"],
+        ["--places", "--remedies"],
+        ["F26", "--remedies", "--out", "x"],
+    ],
+)
+def test_options_that_do_not_go_together_are_refused(
+    words: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    code = run(["findings", *words])
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert code == Exit.USAGE
+    golden("findings", line)
+
+
+def only_what_took(_newest: View, held: View, request: Command, reply: CommandReply) -> View:
+    """Half of the fix for F6 to F8: a refused command leaves the caller's view unchanged."""
+    return held if isinstance(reply, Refusal) else vnodes.command(held, request, NOW)[0]
+
+
+@pytest.mark.slow
+def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes() -> None:
+    """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no law."""
+    found = finding_named("F6")
+    assert found is not None
+    world = settings_named("batches-raft")
+    assert world is not None
+    slots = world.batch_variables
+    goal = Goal("all", slots, lambda *values: every_batch_is_acknowledged(values))
+    told = replace(remedy_of(found).build("batches-raft"), goals=(goal,), expected_dead=frozenset())
+    less = shared_world("batches-raft", world, SharedRules(bring=only_what_took))
+
+    with_it = search(told)
+    without = search(replace(less, laws=(), step_laws=(), goals=(goal,)))
+
+    assert [law.name for law in with_it.laws if law.verdict == "broken"] == []
+    assert with_it.goals[0].reached
+    assert not without.goals[0].reached
+
+
+@pytest.mark.parametrize(
+    ("scope", "law", "steps"),
+    [
+        ("read-short", "a_page_delivers_what_is_stored_between_its_cursors", 4),
+        (
+            "retention:batches=1+0,segments=1,late=1",
+            "acknowledged_records_lie_below_the_edge",
+            9,
+        ),
+    ],
+)
+def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
+    scope: str, law: str, steps: int
+) -> None:
+    world = scope_named(scope)
+    assert world is not None
+
+    trace = search(world.build()).trace
+
+    assert trace is not None
+    assert (trace.law.name, len(trace.moves)) == (law, steps)
+
+
+def test_a_counterexample_without_a_fix_does_not_pass_beside_one_with_a_fix(capsys, monkeypatch):
+    monkeypatch.setattr(findings_command, "try_remedy", lambda _, scope: RemedyResult(scope, 1, ()))
+    bare = next(each.name for each in FINDINGS if each.remedy is None)
+
+    assert run(["findings", "--remedies", "F26"]) == 0
+    assert run(["findings", "--remedies", "F26", bare]) == 5
+    assert capsys.readouterr().out.splitlines()[-1].startswith(f"UNDECIDED: {bare}: ")

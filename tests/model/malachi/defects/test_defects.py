@@ -1,0 +1,32 @@
+"""Every named defect is caught, by the law that is to catch it, at its known length."""
+
+import pytest
+
+from malachi_model.checker.model.cases.case_types import Setup
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.spec.clauses import clause_of
+from tests.support.cases.written_cases import verdict_of
+from tests.support.searches.shared_searches import report_of
+
+
+@pytest.mark.slow_except(every=6)
+@pytest.mark.long_except(every=6)
+@pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
+def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect) -> None:
+    trace = report_of(defect.name).trace
+
+    assert trace is not None
+    assert (trace.law.name, len(trace.moves)) == (defect.caught_by, defect.steps)
+    assert clause_of(trace.law.clause).sentence
+    assert verdict_of(trace, Setup(defect.scope, defect=defect.name)) == "as expected"
+
+
+def test_a_defect_is_found_by_its_name_and_by_its_title() -> None:
+    found = [defect_named(name) for name in ("d09", "SEAL-KEEPS-MAX")]
+
+    assert [each and each.name for each in found] == ["D09", "D09"]
+
+
+def test_a_name_of_no_defect_finds_none() -> None:
+    assert defect_named("D00") is None

@@ -1,0 +1,294 @@
+"""No invariant holds vacuously: its precondition is met somewhere, and its negation fails."""
+
+import ast
+import json
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cache
+from importlib.resources import files
+from types import FrameType
+
+import pytest
+
+from malachi_model.checker.commands.core.shared.check_report import (
+    invariant_lines,
+    recorded_mismatch,
+)
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.defects.seeding import all_checks
+from malachi_model.checker.model.scopes.counts import is_claimed
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
+from malachi_model.checker.model.scopes.vacuity import (
+    coverage_problems,
+    idle_reasons,
+    why_never_met,
+    why_vacuous,
+)
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Law, StepLaw
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain.by_name import explanation_of
+from malachi_model.checker.tools.traceability.necessity import (
+    NegatedInvariant,
+    invariants_to_negate,
+)
+from malachi_model.spec.premises import premise_of, premises
+from tests.support.invariants.all_cases import CASES
+from tests.support.searches.search_models import counters
+
+
+@cache
+def progress_of(scope: str) -> set[str]:
+    """The progress goals of a world."""
+    return {goal.name for goal in scope_named(scope).build().progress}
+
+
+COUNTED = [scope for scope in SCOPES if scope.is_counted]
+SIZEABLE = 1_000
+"""A progress goal takes the whole graph of a world: in larger ones, only the command turns it."""
+TURNED = [
+    each
+    for each in invariants_to_negate()
+    if each.scope.size is None
+    or each.scope.size.states < SIZEABLE
+    or each.law not in progress_of(each.scope.name)
+]
+
+
+def even(right: int) -> bool:
+    """Whether a counter is even."""
+    return right % 2 == 0
+
+
+def found(scope: Scope) -> Report:
+    """The report of searching a scope."""
+    return search(scope.build())
+
+
+def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
+    """Of the values that a law reads, those of which it speaks."""
+    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 9, even)
+
+    (report,) = search(counters(laws=(law,))).laws
+
+    assert report.cases is not None
+    assert report.met == (report.cases + 1) // 2
+    assert report.is_all
+
+
+def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(golden) -> None:
+    """A premise that is too narrow would let a law pass for idle."""
+    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
+    step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
+
+    with golden.raises("check", ModelError):
+        search(counters(laws=(law,)))
+    with golden.raises("check", ModelError):
+        search(counters(step_laws=(step_law,)))
+
+
+@pytest.mark.slow
+def test_every_invariant_declares_a_precondition() -> None:
+    """In words and as a function; a law that says nothing cannot be bound to a world."""
+    with pytest.raises(AssertionError, match="does not say when it speaks"):
+        premise_of(lambda: True)
+    silent = [
+        *(law.name for scope in COUNTED for law in scope.build().laws if law.speaks is None),
+        *(law.name for scope in COUNTED for law in scope.build().step_laws if law.speaks is None),
+    ]
+    assert silent == []
+    assert premises()["an_owed_roll_is_kept"].words == "a roll was pending before"
+
+
+@pytest.mark.slow
+def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() -> None:
+    """Each pair of a scope and a law, so that no reason outlives what it explains."""
+    laws = {scope.name: {law.name for law in all_checks(scope.build())} for scope in SCOPES}
+
+    assert [pair for pair in idle_reasons() if pair[1] not in laws.get(pair[0], ())] == []
+
+
+@pytest.mark.slow_except(every=5)
+@pytest.mark.long_except(every=5)
+@pytest.mark.parametrize(
+    "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
+)
+def test_the_vacuous_invariants_of_a_scope_are_exactly_those_listed(name: str, golden) -> None:
+    """`malachi-model check` holds the larger default worlds to the same."""
+    scope = scope_named(name)
+    assert scope is not None
+
+    report = found(scope)
+
+    assert list(coverage_problems(scope, report)) == []
+    idle = [law.name for law in report.laws if law.met == 0 and not why_never_met(law.name)]
+    assert idle == [law.name for law in report.laws if why_vacuous(name, law.name)] != []
+    golden("check", list(invariant_lines(scope, report)), why_vacuous(name, idle[0]))
+
+
+def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> None:
+    """So does one that is listed as idle and speaks."""
+    scope = scope_named("overlap-raft")
+    assert scope is not None
+    report = found(scope)
+    law = next(law for law in report.laws if law.met)
+    idle = next(law for law in report.laws if law.met == 0)
+
+    unlisted = replace(report, laws=(replace(law, met=0),))
+    woken = replace(report, laws=(replace(idle, met=3),))
+
+    assert recorded_mismatch(scope, report) is None
+    golden("check", recorded_mismatch(scope, unlisted) or "", law.name)
+    golden("check", recorded_mismatch(scope, woken) or "", idle.name)
+
+
+def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
+    """What is printed says that there are so many at least."""
+    scope = SCOPES[0]
+    law = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
+
+    report = search(counters(30, laws=(law,)))
+
+    assert (report.laws[0].cases, report.laws[0].met, report.laws[0].is_all) == (961, 512, False)
+    golden("check", next(invariant_lines(scope, report)), "961", "512")
+
+
+@pytest.mark.slow
+def test_every_invariant_applies_in_some_default_scope() -> None:
+    """Where it is turned round; there it is listed as idle nowhere."""
+    checked = ((scope, law.name) for scope in COUNTED for law in all_checks(scope.build()))
+    laws = {law for scope, law in checked if is_claimed(scope, law)}
+
+    assert {each.law for each in invariants_to_negate()} == laws
+
+
+@pytest.mark.slow_except(every=12)
+@pytest.mark.long_except(every=6)
+@pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
+def test_a_negated_invariant_is_violated(negated: NegatedInvariant) -> None:
+    """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
+    report = negated.search()
+
+    assert report.verdict == "broken"
+    assert report.trace is not None
+    assert report.trace.law.name == negated.law
+
+
+@pytest.mark.slow
+def test_the_negated_option_negates_the_named_invariants(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    """In text and in JSON."""
+    assert run(["defects", "--negated", "an_owed_roll_is_kept"]) == 0
+    golden("defects", capsys.readouterr().out)
+
+    assert run(["defects", "--negated", "an_owed_roll_is_kept", "--format", "json"]) == 0
+    (row,) = json.loads(capsys.readouterr().out)["negated"]
+    assert (row["law"], row["steps"]) == ("an_owed_roll_is_kept", 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["a_law_of_nobody"],
+        ["--only"],
+        ["--strength"],
+    ],
+)
+def test_the_negated_option_refuses_invalid_arguments(
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
+) -> None:
+    """One clear line, and exit 2."""
+    assert run(["defects", "--negated", *arguments]) == Exit.USAGE
+    golden("defects", capsys.readouterr().err)
+
+
+def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> None:
+    """In the words that stand beside it, and those of the list."""
+    found, always = (
+        explanation_of("an_owed_roll_is_kept"),
+        explanation_of("a_requested_roll_is_owed"),
+    )
+    assert found is not None
+    assert always is not None
+
+    facts = dict(found.facts)
+
+    assert facts["it applies"] == "where a roll was pending before"
+    assert facts["but not in"].endswith(": " + why_vacuous("roll", "an_owed_roll_is_kept"))
+    assert dict(always.facts)["it applies"] == "always"
+
+
+def silent_returns() -> set[tuple[str, int]]:
+    """The invariant's name and the line of each early `return True` in the invariants."""
+    return {
+        (law.name, line.lineno)
+        for page in files("malachi_model.spec.laws").iterdir()
+        if page.name.endswith(".py")
+        for law in ast.parse(page.read_text("utf-8")).body
+        if isinstance(law, ast.FunctionDef)
+        for line in ast.walk(law)
+        if isinstance(line, ast.Return)
+        and isinstance(line.value, ast.Constant)
+        and line.value.value is True
+        and line is not law.body[-1]
+    }
+
+
+def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], set[str]]:
+    """Run `judge`. Return the invariants with guards that ran, and those that returned early.
+
+    The third set has those that returned early although their precondition was met.
+    """
+    silent, known = silent_returns(), premises()
+    guarded = {name for name, _ in silent}
+    asked, spared, wrong = set[str](), set[str](), set[str]()
+
+    def look(frame: FrameType, event: str, _answer: object) -> None:
+        name, code = frame.f_code.co_name, frame.f_code
+        if event != "return" or name not in guarded or name not in known:
+            return
+        count = code.co_argcount
+        given = [frame.f_locals[each] for each in code.co_varnames[:count]]
+        asked.add(name)
+        if (name, frame.f_lineno) in silent:
+            spared.add(name)
+            if known[name](*given):
+                wrong.add(name)
+
+    sys.setprofile(look)
+    try:
+        judge()
+    finally:
+        sys.setprofile(None)
+    return asked, spared, wrong
+
+
+@pytest.mark.slow
+def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
+    """The guards in a law and the premise above it are one and the same."""
+    models = [scope_named(name) for name in ("moves", "healing", "settling")]
+    built = [scope.build() for scope in models if scope is not None]
+
+    asked, _, wrong = silently_judged(lambda: [search(model, max_states=1_500) for model in built])
+
+    assert len(asked) > len({name for name, _ in silent_returns()}) / 2
+    assert wrong == set()
+
+
+@pytest.mark.slow
+def test_in_the_examples_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
+    """[RDG-21] Also of the laws that the proof alone asks: on the cases made by hand for each."""
+    guarded = {name for name, _ in silent_returns()} & set(premises())
+
+    asked, spared, wrong = silently_judged(lambda: [case.holds(case.law) for case in CASES])
+
+    assert asked == guarded
+    assert guarded - spared == set()
+    assert "a_skip_counts_each_offset_that_is_gone_once" in spared
+    assert wrong == set()

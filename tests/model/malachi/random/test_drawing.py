@@ -1,0 +1,293 @@
+"""What a seed draws, and the acts and promises that the drawn values need."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, rules_with
+from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.model.malachi.cluster.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.ordered import parse_step
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.defects.refreshing import serve_unknown_end
+from malachi_model.checker.model.malachi.random.arguments import is_offered, with_drawn_arguments
+from malachi_model.checker.model.malachi.random.dice import Dice
+from malachi_model.checker.model.malachi.random.drawing import Drawer
+from malachi_model.checker.model.malachi.random.mixes import draw_cluster
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.scopes.naming import name_of_run, parse_run, settings_named
+from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.reference import coordinating, rolling
+from malachi_model.reference.vnodes import merged
+
+DOCUMENTED, REPAIRED = rules_with(frozenset()), rules_with(frozenset(REPAIRS))
+LOST_FENCE = ("f1 produces a0 at once", "f1 rolls at once, but the fence is lost")
+HELD = ("f1 produces a0 at once", "f1 rolls at once, but seal_segment is lost")
+HELD += ("f1 produces c0 at once",)
+
+
+def played(*lines, rules=DOCUMENTED, **settings):
+    """Play the lines of a script, and return the player. Only the last may violate anything."""
+    player = Player(Script(messages="apart", **settings), rules)
+    for number, line in enumerate(lines, 1):
+        assert not player.broken
+        player.play(parse_step(f"{number}: {line}"))
+    return player
+
+
+def broken_at_the_end(*lines, **settings):
+    """Play the lines, finish the run, and return the names of the violated invariants."""
+    player = played(*lines, **settings)
+    player.finish()
+    return player.broken
+
+
+def test_each_drawn_cluster_can_be_named_as_a_scope():
+    scripts = [draw_cluster(Dice(seed)) for seed in range(100)]
+
+    for each in scripts:
+        script = replace(each, steps=("1: time passes by 7",), unreliable=())
+        assert settings_named(name_of_run(script, ())).script == script
+    assert {(it.tick > it.window) - (it.tick < it.window) for it in scripts if it.tick} == {
+        -1,
+        0,
+        1,
+    }
+
+
+@pytest.mark.parametrize("setting", ["window=0", "bits=4", "domains=10"])
+def test_a_setting_out_of_its_bounds_is_refused(setting):
+    assert " has to be from " in parse_run(f":{setting},steps=1: time passes")
+
+
+def test_a_line_with_drawn_arguments_still_counts_as_offered():
+    """The shrinker leaves out an act that is not offered."""
+    dice, lines = Dice(1), set()
+    rolled = played("f1 creates u", "f1 produces a0 at once", "f1 rolls at once", window=10, bits=3)
+    now = rolled.situation()
+    for act in ACTS.values():
+        for line in [*act.lines(now)][:16]:
+            drawn = with_drawn_arguments(line, dice, now)
+            lines |= {drawn} - {line}
+
+            assert is_offered(drawn, now), drawn
+    for words in ("produces", "pages of", "older than", "bytes", "jumps", "begins at"):
+        assert any(re.search(words, each) for each in lines), words
+    assert not is_offered("f1 drops r0.s1", now)
+    assert not is_offered("t begins at offset 9 in segment 9 at once", now)
+
+
+@pytest.mark.slow
+def test_the_first_runs_have_large_numbers_and_every_kind_of_step_of_time():
+    starts, numbers, steps = set(), set(), set()
+    for seed in range(60):
+        dice = Dice(seed)
+        player = Player(draw_cluster(dice), DOCUMENTED)
+        Drawer(dice, player).play()
+        for each, segment in merged(player.control).segments.items():
+            starts.add(segment.start_offset)
+            numbers.add(each.seq)
+        window = player.script.window
+        for each in player.played:
+            if said := re.match(r"time passes(?: by (\d+))?", each.step.line):
+                steps.add((int(said[1] or window) > window) - (int(said[1] or window) < window))
+
+    assert min(max(starts), max(numbers)) > 2**15
+    assert steps == {-1, 0, 1}
+
+
+@pytest.mark.parametrize("rules", [DOCUMENTED, REPAIRED], ids=["documented", "repaired"])
+def test_an_old_topic_goes_on_at_its_offset_and_only_real_losses_count(rules):
+    lines = ("t begins at offset 999 in segment 9 at once", "f2 produces a0 at once")
+    lines += ("f2 rolls at once", "f2 produces c0 at once", "f2 drops r0.s9 at once")
+    player = played(*lines, rules=rules)
+    segments = merged(player.control).segments
+    player.finish()
+
+    assert [(each.seq, one.start_offset) for each, one in segments.items()] == [(10, 1000)]
+    assert not player.broken
+
+
+def test_a_topic_with_records_does_not_begin_again():
+    player = played("f1 produces a0 at once", "t begins at offset 9 in segment 9 at once")
+
+    assert [each.seq for each in merged(player.control).segments] == [0]
+
+
+def test_a_timer_that_is_faster_than_the_window_must_not_put_off_a_retry():
+    def restart_each_wait(front, now, retry_after):
+        front, sent = rolling.fences_to_send(front, now, retry_after)
+        owed = {at: replace(each, fence_sent_at=now) for at, each in front.rolling.items()}
+        return replace(front, rolling=front.rolling.update(owed)), sent
+
+    starving = replace(DOCUMENTED, fences_to_send=restart_each_wait)
+
+    assert not broken_at_the_end(*LOST_FENCE, window=10, tick=3)
+    assert not broken_at_the_end(*LOST_FENCE, rules=starving, window=10)
+    assert broken_at_the_end(*LOST_FENCE, rules=starving, window=10, tick=3) == {
+        "no_record_outlives_its_retention"
+    }
+
+
+def test_a_produce_waits_for_one_window_in_all_however_small_the_steps_of_time():
+    def wait_longer(front, range_id, segment_id, now, window):
+        return rolling.is_awaiting_fence(front, range_id, segment_id, now, window + 1)
+
+    patient = replace(DOCUMENTED, is_awaiting_fence=wait_longer)
+    steps = (*HELD, "time passes by 4", "time passes by 5")
+
+    assert played(*steps, window=10).callers.held
+    assert not played(*steps, "time passes by 1", window=10).callers.held
+    assert played(*steps, "time passes by 1", rules=patient, window=10).broken == {
+        "no_producer_waits_for_ever"
+    }
+
+
+def test_a_new_fence_gives_a_waiting_produce_a_new_window():
+    again = "f1 rolls at once, but seal_segment is lost"
+    player = played(*HELD, "time passes by 5", again, "time passes by 5", window=10)
+
+    assert player.callers.held
+    assert not player.broken
+
+
+def test_a_pending_fence_excuses_requests_only_after_a_whole_window():
+    lines = ("f1 produces a0 at once", "f1 rolls", "time passes by 9")
+
+    assert not played(*lines, window=10).history.is_disturbed
+    assert played(*lines, "time passes by 1", window=10).history.is_disturbed
+
+
+def test_healing_is_demanded_with_two_dead_replicas(monkeypatch):
+    lines = ("f1 produces a0 at once", "f1 rolls at once", "b1 stops", "b2 stops")
+    lines += ("f1 heals at once", "f1 heals at once")
+    usual = coordinating.healing_candidates
+
+    def only_with_a_majority(metadata, live):
+        replicas = {each: {*one.replica_set} for each, one in metadata.segments.items()}
+        return [it for it in usual(metadata, live) if len(replicas[it[0]] & {*live}) > 1]
+
+    healed = played(*lines, brokers=5, replicas=3)
+    monkeypatch.setattr(coordinating, "healing_candidates", only_with_a_majority)
+
+    assert not healed.broken
+    assert [{*it.replica_set} for it in merged(healed.control).segments.values()] == [
+        {"b3", "b4", "b5"}
+    ]
+    assert played(*lines[:-1], brokers=5, replicas=3).broken == {
+        "records_are_kept_where_the_operator_asked"
+    }
+
+
+@pytest.mark.parametrize("is_hard", [True, False])
+def test_the_audit_writes_before_and_after_it_restores_racks_and_policies(is_hard):
+    player = played("f1 binds t to zones", brokers=2, replicas=2, racks="a b", is_hard=is_hard)
+    lines = [*audit_lines(player.situation())]
+    writes = [at for at, each in enumerate(lines) if " produces " in each]
+    player.finish()
+
+    assert writes[0] < lines.index("f2 binds t to nothing") < writes[-1]
+    assert not player.broken
+    assert len(player.history.acknowledged) == (2 if is_hard else 4)
+
+
+@pytest.mark.parametrize("fault", ["gets no answer", "is lost"])
+def test_a_hard_policy_whose_binding_got_no_answer_may_refuse_the_audit_s_writes(fault):
+    line = f"f1 binds t to zones at once, but bind_topic_policy {fault}"
+
+    assert not broken_at_the_end(line, brokers=2, replicas=2, racks="a b")
+
+
+def test_an_expired_copy_may_stay_only_while_the_order_to_delete_it_is_under_way():
+    lines = ("f1 produces a0 at once", "f1 rolls at once", "things settle at once")
+    lines += ("f1 expires what is more than 0 records",)
+    finding = parse_step("5: f1 finds what is more than 0 records at once")
+    player = played(*lines)
+    player.play(parse_step("4: goes on"))
+    player.play(finding)
+    assert player.disks
+    assert not player.broken
+
+    player.play(parse_step("4: goes on, but the order misses b1"))
+    player.finish()
+
+    assert player.broken == {"no_record_outlives_its_retention"}
+
+
+def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
+    lines = ("f1 produces a0 c0 at once", "things settle at once")
+    lines += ("f1 replaces b1 by b4 in r0.s0 at once", "f2 replaces b3 by b1 in r0.s0 at once")
+    lines += ("b2 stops", "b1 stops", "f1 heals at once")
+    cluster = {"brokers": 4, "replicas": 3, "roll_at": 2}
+    player = played(*lines, **cluster)
+
+    assert player.broken == {"records_are_kept_where_the_operator_asked"}
+    assert (
+        ClusterSampler(frozenset()).tolerance.hole_of(*player.broken, player.history.holes)
+        == "stale-replay"
+    )
+    assert not played(*lines, rules=rules_with(frozenset({"no-replay"})), **cluster).broken
+
+
+@pytest.mark.parametrize("rules", [DOCUMENTED, REPAIRED], ids=["documented", "repaired"])
+def test_a_group_may_commit_its_start_and_repeat_its_positions(rules):
+    player = played("f1 commits r0 at 0.2 for g", rules=rules)
+    repeats = ("f2 commits r0 at 0.2 for g", "f2 commits r0 at start for h")
+
+    assert all(is_offered(each, player.situation()) for each in repeats)
+    assert not is_offered("f2 commits r0 at start for g", player.situation())
+    assert not broken_at_the_end("f1 commits r0 at 0.2 for g", *repeats, rules=rules)
+
+
+def test_vnodes_join_anywhere_and_the_records_stay():
+    joins = [f"a vnode joins at token {each}" for each in (2**32 - 1, 7, 2**31)]
+    player = played("f1 produces a0 at once", *joins)
+    player.finish()
+
+    assert len({name for _, name in player.control.ring}) == 4
+    assert not player.broken
+
+
+def test_an_early_end_after_a_frontends_own_seal_and_a_silent_primary_is_the_stale_end_bug():
+    lines = ("f2 produces a0", "f2 rolls at once", "f1 refreshes at once", "f1 produces b0 at once")
+    lines += ("f2 refreshes at once, but the primary of r0 is mute",)
+    player = played(*lines, "the consumer reads through f2")
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert "stale-end" in player.history.holes
+
+
+def test_a_counter_that_a_mute_recovery_has_made_up_is_not_the_known_stale_end():
+    rules = with_changes(DOCUMENTED, {"seed_unrecovered_range": serve_unknown_end})
+    lines = ("f1 produces a0 at once", "f2 restarts at once, but the primary of r0 is mute")
+    player = played(*lines, "the consumer reads through f2", rules=rules)
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert not player.history.holes
+
+
+def test_a_replica_that_is_listed_without_ever_getting_a_copy_is_no_late_removal():
+    rules = with_changes(DOCUMENTED, {"may_name": lambda *_: True})
+    lines = ("f1 produces a0 at once", "f1 rolls at once")
+    lines += ("f1 replaces b1 by b2 in r0.s0 at once, but the copying fails",)
+    player = played(*lines, rules=rules, brokers=2)
+
+    assert player.broken == {"no_acknowledged_record_is_lost"}
+    assert not player.history.holes
+
+
+def test_the_rules_decide_what_the_followers_of_a_mute_primary_tell_a_recovery():
+    def any_answer(_original, _segment, answers):
+        return next(iter(answers.values()), None)
+
+    lines = ("f1 produces a0 at once", "f1 produces c0 at once, but it misses b2")
+    lines += ("f2 restarts at once, but the primary of r0 is mute", "the consumer reads through f2")
+    cluster = {"brokers": 3, "replicas": 3}
+    rules = with_changes(DOCUMENTED, {"recovered_end": any_answer})
+    player = played(*lines, rules=rules, **cluster)
+
+    assert player.broken == {"no_consumer_is_caught_up_while_records_are_stored"}
+    assert not player.history.holes
+    assert not played(*lines, **cluster).broken

@@ -1,0 +1,115 @@
+"""Random runs with the repairs up to a step of the plan: a few of those in `plan_steps.py`."""
+
+import pytest
+
+from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.cluster.ordered import parse_step
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.random.rule_invariants import exemptions
+from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.reference import calling, producing, rolling
+from malachi_model.reference.frontend import keep_view
+from malachi_model.spec.commands import SealSegment
+from malachi_model.spec.values import replace
+
+EACH_STEP = [pytest.param(list(PLAN)[: it.number], id=it.name) for it in PLAN.values()]
+REFUSED_SPLIT = "1: f2 produces a0 at once; 2: f1 splits r0 at once"
+EXPIRED_EDGE = "1: f1 produces a0 at once; 2: f1 rolls at once; 3: f1 drops r0.s0 at once"
+FENCED_AGAIN = (
+    "1: f1 produces a0 at once; 2: f2 rolls; 3: f1 rolls at once; 4: f1 drops r0.s0 at once;"
+    " 2: goes on"
+)
+FENCED_AFTER_EXPIRY = (
+    "1: f2 produces a0 at once; 2: f2 rolls; 3: f1 refreshes at once; 4: f1 rolls at once;"
+    " 5: f1 drops r0.s0 at once; 6: f2 fences at once; 2: goes on; 2: goes on"
+)
+UNRECOVERED_READ = (
+    "1: f2 produces a0 at once; 2: b1 stops; 3: f1 refreshes at once;"
+    " 4: r0 is read at 0 in a page of 3 through f1"
+)
+REMOVED_TWICE = (
+    "1: f2 produces a0 b0 and waits; 2: f2 rolls at once; 3: f1 deletes r0.s0;"
+    " 4: f1 produces c0 and waits; 5: f2 looks for orphaned fences at once;"
+    " 6: f2 expires what is more than 1 record at once"
+)
+SWEPT_EMPTY = (
+    "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
+    " 3: f1 expires what is older than 99 at once"
+)
+WIPED_NAMESAKE = (
+    "1: f2 produces a0 and waits; 2: f1 rolls at once; 3: f2 deletes t and creates it again;"
+    " 4: f1 deletes t and creates it again at once; 5: f3 produces b0 and waits; 3: goes on"
+)
+
+
+def played(steps, repairs):
+    """Return the player of a run that checks the rules' invariants too, and its alarms."""
+    protocol = ClusterSampler(frozenset(with_dependencies(repairs)))
+    player = protocol.new_player(0, Script(frontends=3, messages="apart"))
+    for step in steps.split("; "):
+        if not player.broken:
+            player.play(parse_step(step))
+    return player, protocol.new_violations(player)
+
+
+@pytest.mark.parametrize("repairs", EACH_STEP)
+def test_what_a_repair_is_meant_to_do_raises_no_alarm(repairs):
+    for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN, UNRECOVERED_READ):
+        assert played(steps, repairs)[1] == set(), steps
+
+
+def test_records_whose_removal_was_requested_cannot_expire_too_early():
+    player, alarms = played(REMOVED_TWICE, ["no-replay"])
+
+    assert (alarms, len(player.played)) == (set(), 6)
+
+
+def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
+    player, alarms = played(SWEPT_EMPTY, repairs_after(0))
+
+    assert alarms == set()
+    assert not any(player.disks.values())
+
+
+def test_keep_edge_does_not_excuse_deleting_the_copy_of_a_listed_record(monkeypatch):
+    monkeypatch.setattr(calling, "expire_segment", lambda *given: (given[2], False))
+
+    assert "no_copy_goes_that_the_control_plane_names" in played(EXPIRED_EDGE, ["keep-edge"])[1]
+
+
+def test_fetch_topic_may_journal_a_refused_seal_that_record_fence_hides():
+    player, alarms = played(FENCED_AFTER_EXPIRY, ["fetch-topic"])
+
+    assert isinstance(player.frontend("f2").journal[-1], SealSegment)
+    assert alarms == player.doubted == set()
+
+
+def test_fetch_topic_does_not_excuse_a_reversed_journal(monkeypatch):
+    def newest_first(front, view, command):
+        kept = keep_view(front, view, command)
+        return front if kept is front else replace(kept, journal=(command, *front.journal))
+
+    for module in (producing, rolling):
+        monkeypatch.setattr(module, "keep_view", newest_first)
+
+    assert played(EXPIRED_EDGE, ["fetch-topic"])[1] == {"the_journal_takes_what_changed_the_view"}
+
+
+def test_nothing_is_exempt_with_all_repairs_or_with_none():
+    assert exemptions(frozenset(REPAIRS)) == exemptions(frozenset()) == {}
+
+
+@pytest.mark.parametrize("repairs", [[], ["wipe-first"], *EACH_STEP])
+def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_hole(repairs):
+    player, alarms = played(WIPED_NAMESAKE, repairs)
+
+    assert alarms == set()
+    assert "no_acknowledged_record_is_lost" not in player.broken or (
+        "late-wipe" in player.history.holes
+    )
+
+
+def test_new_range_ids_end_that_loss():
+    assert played(WIPED_NAMESAKE, ["fetch-topic"])[0].broken == {"no_acknowledged_record_is_lost"}
+    assert played(WIPED_NAMESAKE, ["new-range-ids"])[0].broken == set()

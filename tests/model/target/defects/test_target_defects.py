@@ -1,0 +1,99 @@
+"""The seeded defects of the target protocol."""
+
+import json
+import tomllib
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.defects.defects import defect_named
+from malachi_model.checker.model.target.defects import catalogue
+from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.target.invariants.statements import INVARIANTS
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.report.target.target_defects import play_defect
+from malachi_model.checker.support.exits import Exit
+from malachi_model.spec.clauses import sentence_of
+from testbed.checkouts import ROOT
+from testbed.defects.blind_defects import OF_THE_TARGET
+from tests.support.outputs.schemas import validator
+
+ARRANGEMENTS = {each.shown_in.arrange.__name__: each.shown_in for each in TARGET_DEFECTS}
+
+
+@pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda each: each.name)
+def test_a_defect_breaks_its_invariant(defect):
+    assert play_defect(defect).problem is None
+
+
+@pytest.mark.parametrize("name", ARRANGEMENTS)
+def test_the_true_roles_survive_the_run_of_a_defect(name):
+    played = ARRANGEMENTS[name].play(Roles(), name)
+
+    assert played.player.breaches == []
+    assert played.was_due
+
+
+def test_each_arranged_run_has_a_name_of_its_own():
+    for defect in TARGET_DEFECTS:
+        assert ARRANGEMENTS[defect.shown_in.arrange.__name__] == defect.shown_in, defect.name
+
+
+def test_every_invariant_is_seen_to_fail():
+    assert {each.caught_by for each in TARGET_DEFECTS} == set(INVARIANTS)
+
+
+def test_each_defect_has_names_of_its_own_and_cites_a_clause():
+    for defect in TARGET_DEFECTS:
+        for name in (defect.name, defect.title.lower()):
+            assert target_defect_named(name) is defect
+            assert defect_named(name) is None
+        assert sentence_of(defect.clause)
+
+
+def test_each_blind_defect_of_the_benchmark_fits_the_roles():
+    for defect in tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]:
+        assert (ROOT / defect["file"]).read_text("utf-8").count(defect["old"]) == 1, defect["name"]
+
+
+def test_a_named_defect_is_shown_and_saved_as_a_case_that_breaks_again(tmp_path, capsys):
+    assert run(["defects", "minority-acknowledges", "--out", str(tmp_path)]) == Exit.OK
+    said = capsys.readouterr().out
+    assert "\nThis violates no_acknowledged_record_is_lost: " in said
+    assert said.splitlines()[-1].startswith("PASS: the checker caught the bug")
+
+    assert run(["run", str(tmp_path / "T05.toml")]) == Exit.OK
+
+
+@pytest.mark.slow
+def test_all_saved_defects_play_again_and_the_report_fits_its_schema(tmp_path, capsys):
+    arguments = ["defects", "--protocol", "target", "--out", str(tmp_path), "--format", "json"]
+    assert run(arguments) == Exit.OK
+    report = json.loads(capsys.readouterr().out)
+    validator("defects").validate(report)
+    assert len(report["target_defects"]) == len(list(tmp_path.iterdir())) == len(TARGET_DEFECTS)
+
+    assert run(["run", str(tmp_path)]) == Exit.OK
+
+
+def test_a_defect_that_does_no_harm_fails_the_command(monkeypatch, capsys):
+    harmless = replace(TARGET_DEFECTS[0], mistake=lambda _node, _event: None)
+    monkeypatch.setattr(catalogue, "TARGET_DEFECTS", [harmless])
+
+    assert run(["defects", "--protocol", "target"]) == Exit.BROKEN
+    assert capsys.readouterr().out.splitlines()[-1].startswith("FAIL: ")
+
+
+@pytest.mark.parametrize("line", ["T01 --harm", "D02 --protocol target", "T999"])
+def test_what_cannot_be_shown_gets_one_line(line, capsys):
+    assert run(["defects", *line.split()]) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["text", "markdown", "json", "mermaid"])
+def test_explain_shows_the_run_of_a_defect(form, capsys):
+    assert run(["explain", "t05", "--format", form]) == Exit.OK
+
+    assert "Append p1.1 to t/r0/s0" in capsys.readouterr().out

@@ -1,0 +1,73 @@
+"""Service under faults that last."""
+
+from malachi_model.checker.model.target.defects.arrangements import (
+    acknowledge_without_one,
+    first_replicas,
+)
+from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.random.random_runs import play_script
+from malachi_model.checker.model.target.simulator.actions import LoseDisk
+from malachi_model.reference.target.messages import CheckHealth, Unavailable
+from malachi_model.spec.vocabulary import Placement
+from testbed.defects.target_edits import edited
+from tests.support.target.target_stage import Stage, batch, either, kind
+
+
+def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_service():
+    def breaches():
+        found = []
+        for seed in range(4):
+            stage = Stage()
+            stage.produce("a")
+            plan = Serve(seed, ("t",), cuts_off_a_primary=True)
+            found += play_script(stage.network.layout, [*stage.script, plan]).broken
+        return found
+
+    assert breaches() == []
+    with edited("jobs", "silence=job.silence if is_same else 0", "silence=0"):
+        assert "every_valid_request_succeeds" in breaches()
+
+
+def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
+    """[TGT-24]"""
+    stage = Stage()
+    stage.do(LoseDisk("b1"))
+    stage.tick("f1", suspects=("b2", "b3"))
+
+    request = stage.begin(batch("a"))
+
+    assert isinstance(stage.result(request), Placement)
+    assert stage.segment().primary == stage.network.store_of("b1").disk
+
+
+# The phase of service cuts none of the following links, so no seeded defect can show these guards.
+
+
+def test_a_head_opens_beside_brokers_that_only_the_vnode_cannot_reach():
+    """[TGT-56]"""
+
+    def result():
+        stage = Stage(brokers=5)
+        unreached = first_replicas(stage)[:2]
+        stage.is_cut = either(*(kind(None, sender="v1", to=broker) for broker in unreached))
+        return stage.produce("a")
+
+    assert isinstance(result(), Placement)
+    with edited("vnode", "vnode.avoided | brokers", "brokers"):
+        assert result() == Unavailable()
+
+
+def test_a_copy_is_healed_although_its_first_source_cannot_reach_it():
+    """[TGT-65]"""
+
+    def is_healed():
+        stage = Stage()
+        primary, _, short = acknowledge_without_one(stage)
+        stage.is_cut = kind(None, sender=primary, to=short)
+        stage.roll(lose=kind("Tail"))
+        stage.coordinate(3 * stage.network.layout.settings.healing_patience)
+        return stage.ask(CheckHealth()).is_healed
+
+    assert is_healed()
+    with edited("pacing", "sources[tries[segment_id] % len(sources)]", "sources[0]"):
+        assert not is_healed()

@@ -1,0 +1,268 @@
+"""When the target must be live, and which choices liveness leaves to an implementation."""
+
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.model.target.playing.liveness import BACKLOG_ROUNDS, Serve, Service
+from malachi_model.checker.model.target.random.random_runs import (
+    play_script,
+    play_seed,
+    serve_after,
+)
+from malachi_model.checker.model.target.simulator.actions import (
+    DamageCopy,
+    LoseDisk,
+    Restart,
+    Stop,
+)
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.reference.target import store
+from malachi_model.reference.target.events import Tick
+from malachi_model.reference.target.messages import (
+    CheckHealth,
+    Produce,
+    Replicate,
+    RetireBroker,
+    Roll,
+)
+from malachi_model.spec.commands import SplitRange
+from testbed.defects.target_edits import edited
+from tests.support.harness.sampling import sample_and_sweep
+from tests.support.target.target_stage import ROOT, Stage, batch, kind
+
+UNSERVED = {"every_valid_request_succeeds"}
+
+
+def served(stage, **plan):
+    """Replay the stage's script, then check liveness. Return the run."""
+    return play_script(stage.network.layout, [*stage.script, Serve(0, ("t",), **plan)])
+
+
+def two_dead_brokers():
+    """Two of five brokers die, and they are those that the first head would prefer."""
+    rehearsal, stage = Stage(5), Stage(5)
+    rehearsal.produce("a")
+    for broker in rehearsal.brokers()[:2]:
+        stage.do(Stop(broker, is_final=True))
+    for _ in range(3):
+        stage.tick("f1")
+    return stage
+
+
+def head_on_replaced_disks():
+    """A cluster in which a produce begins just after two of three disks were replaced."""
+    stage = Stage()
+    stage.do(LoseDisk("b1"))
+    stage.do(LoseDisk("b2"))
+    stage.begin(batch("a"))
+    return stage
+
+
+@pytest.mark.parametrize("is_healed", [False, True])
+@pytest.mark.parametrize("fault", ["blank", "dead", "damaged"])
+def test_liveness_is_required_after_a_second_loss_only_if_the_first_was_healed(fault, is_healed):
+    stage = Stage(5)
+    stage.produce("a")
+    segment = stage.segment().id
+    for broker in stage.brokers()[:2]:
+        faults = {"blank": LoseDisk(broker), "dead": Stop(broker, is_final=True)}
+        stage.do(faults.get(fault, DamageCopy(broker, segment)))
+        stage.coordinate(8 if is_healed else 0)
+
+    run = serve_after(stage.network.layout, stage.script)
+
+    assert (run.was_due, run.broken) == (is_healed, set())
+
+
+def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
+    stage = Stage()
+    stage.produce("a")
+    with edited(
+        "store",
+        "segment_id: replace(copy, status=Status.FENCED)",
+        "segment_id: replace(copy, status=Status.DAMAGED)",
+    ):
+        stage.do(Restart("b1"))
+        stage.do(Restart("b2"))
+
+        assert served(stage).broken == UNSERVED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_a_storm_of_empty_tails_breaks_no_promise(replicas):
+    stage = Stage(replicas=replicas)
+    stage.begin(batch("a"), lose=kind("Replicate"))
+    primary, _, *others = stage.brokers()
+    stage.is_cut = lambda message: message.to in others
+    for _ in range(8):
+        stage.begin(Roll(ROOT), hold=kind("SendTail"))
+    stage.do(LoseDisk(primary))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (replicas == 3, set())
+
+
+def test_a_dead_broker_does_not_return():
+    stage = Stage()
+    stage.do(Stop("b1", is_final=True))
+
+    assert not any(map(stage.network.is_possible, [Restart("b1"), LoseDisk("b1")]))
+
+
+@pytest.mark.parametrize("story", ["restart", "all suspected", "replaced disks"])
+def test_disks_that_were_lost_before_a_head_was_proposed_excuse_nothing(story):
+    stage = head_on_replaced_disks() if story == "replaced disks" else two_dead_brokers()
+    if story == "restart":
+        stage.do(Restart("f1"))
+    if story == "all suspected":
+        stage.tick("f1", suspects=stage.network.layout.brokers)
+    stage.begin(batch("a"))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
+
+
+@pytest.mark.parametrize("has_answered", [False, True])
+def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
+    stage = Stage()
+    stage.begin(batch("a"), hold=kind("Present" if has_answered else "Probe"))
+    stage.do(LoseDisk("b1"))
+    assert not stage.player.losses.allows("b2")
+    stage.do(LoseDisk("b2"))
+    stage.release()
+
+    run = served(stage)
+
+    assert run.player.losses.forfeited == ({stage.segment(0).id} if has_answered else set())
+    assert (run.was_due, run.broken) == (not has_answered, set())
+
+
+def test_a_placement_that_ignores_warnings_is_harm():
+    with edited("placement", "[*chosen, broker], suspects,", "[*chosen, broker], (),"):
+        stage = two_dead_brokers()
+        stage.begin(batch("a"))
+
+        assert served(stage).broken == UNSERVED
+
+
+def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
+    with edited("vnode", "if vnode.disks.get(message.old.broker) != message.old:", "if True:"):
+        assert served(head_on_replaced_disks()).broken == UNSERVED
+
+
+def test_liveness_is_not_required_if_live_brokers_retire_before_dead_ones_are_suspected():
+    stage = Stage(brokers=5)
+    for broker in ("b4", "b5"):
+        stage.do(Stop(broker, is_final=True))
+    for broker in sorted(set(stage.network.layout.brokers) - stage.network.dead)[:2]:
+        stage.ask(RetireBroker(broker))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (False, set())
+
+
+def test_a_consume_has_to_get_through_a_long_parent_on_limited_links():
+    stage = Stage()
+    stage.ask(Produce("t", batch("a").records * 50))
+    stage.ask(SplitRange(ROOT))
+
+    assert served(stage, limits_links=True).broken == set()
+    with edited("consuming", "page=page, ticks=0", "page=page"):
+        assert served(stage, limits_links=True).broken == {"repeated_consumes_make_progress"}
+
+
+@pytest.mark.parametrize(
+    ("produces", "broken"), [(0, set()), (1, {"each_copy_of_a_head_catches_up"})]
+)
+def test_a_head_may_keep_a_fenced_follower_only_while_that_lacks_no_record(produces, broken):
+    stage = Stage()
+    stage.produce("a")
+    stage.do(Restart(stage.brokers()[1]))
+    for _ in range(produces):
+        stage.produce("b")
+
+    assert served(stage, busy_rounds=0).broken == set()
+    with edited("coordinator", "report.status is not Status.OPEN:", "False:"):
+        assert served(stage, busy_rounds=0).broken == broken
+
+
+def test_healing_may_wait_for_the_grace_period():
+    stage = Stage(4, grace=2 * BACKLOG_ROUNDS)
+    stage.produce("a")
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
+    assert next(run.player.truth.listed()).moves == 1
+
+
+@pytest.mark.parametrize(("asked", "broken"), [("1 + job.ticks", set()), ("1", UNSERVED)])
+def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
+    stage = Stage()
+    stage.produce("a")
+    stage.roll()
+    stage.do(Stop(stage.brokers()[0], is_final=True))
+
+    with edited("consuming", "in segment.replicas)", f"in segment.replicas[: {asked}])"):
+        assert served(stage).broken == broken
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("segments", "broken"), [(2, set()), (BACKLOG_ROUNDS, {"healing_finishes"})]
+)
+def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segments, broken):
+    stage = Stage()
+    for _ in range(segments):
+        stage.produce("a")
+        stage.roll()
+    stage.do(LoseDisk("b1"))
+    heal = "heal(coordinator, topic, segment, event.suspects)"
+    one = f"if work := [*{heal}]:\n            yield from work\n            return"
+
+    with edited("coordinator", f"yield from {heal}", one):
+        run = served(stage)
+
+    assert run.broken == broken
+    assert run.was_due or broken
+
+
+@pytest.mark.slow
+@sample_and_sweep("count", 100, 2_000)
+def test_the_reference_answers_each_request_within_its_round(count, monkeypatch):
+    demand = Service._demand_success  # noqa: SLF001 - the test wraps it
+
+    def noting(service, request, *others, **named):
+        call = service.truth.calls[request]
+        waits_for_the_dead = call.operation == CheckHealth() and service.dead
+        losses, segments = service.player.losses, service.truth.listed()
+        if service.is_due and call.result is None and not waits_for_the_dead:
+            too_few = len(service.live & service.truth.in_service()) < losses.majority
+            assert too_few or not all(losses.has_majority(it, service.dead) for it in segments)
+        return demand(service, request, *others, **named)
+
+    monkeypatch.setattr(Service, "_demand_success", noting)
+
+    assert sum(play_seed(seed).was_due for seed in range(count)) > 0.9 * count
+
+
+def test_a_primary_may_replicate_at_its_tick():
+    waiting = {}
+
+    def step(node, event):
+        if isinstance(event, Tick):
+            return node, tuple(waiting.pop(node.disk, ()))
+        after, sends = store.step(node, event)
+        later = [each for each in sends if isinstance(each.message, Replicate)]
+        waiting.setdefault(node.disk, []).extend(later)
+        return after, tuple(each for each in sends if each not in later)
+
+    run = serve_after(Stage().network.layout, [], replace(Roles(), store=step))
+
+    assert (run.was_due, run.broken) == (True, set())

@@ -1,0 +1,98 @@
+"""Shrinking never loses a violation, invents none, and shows the worst harm."""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import pytest
+
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
+from malachi_model.checker.model.target.invariants.ranking import worst_first
+from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.playing.player import BreachError
+from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, kind, small_layout
+from malachi_model.checker.model.target.playing.wording import operation_text
+from malachi_model.checker.model.target.random import simplifying
+from malachi_model.checker.model.target.random.random_runs import Run, play_script
+from malachi_model.checker.model.target.random.simplifying import Simplifier, simplified
+from malachi_model.checker.model.target.simulator.actions import Ask
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.reference.target import vnode
+from malachi_model.reference.target.messages import AddVnode, Produce, Roll
+from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Record
+
+EARLY_ACK = target_defect_named("T05")
+
+
+@dataclass(frozen=True, slots=True)
+class Retry(Produce):
+    """A request with a field that the shrinker does not know."""
+
+    first_attempt: RequestId | None = None
+
+
+def test_a_new_field_is_kept_and_the_attempts_of_a_batch_stay_equal(capsys):
+    retry = Retry(TOPIC, (Record(b"k", b"a"), Record(b"k", b"b")), RequestId("p7", 3))
+    asks = [Ask(RequestId("p7", number), "f1", retry) for number in (5, 8)]
+    tried = []
+
+    def attempt(variant):
+        tried.append({move.step.operation for move in variant.moves})
+        return variant.play(Roles()) if len(variant.moves) == 2 else None
+
+    run = Simplifier(play_script(small_layout(), asks), attempt, lambda: True).simplify()
+
+    shorter = Retry(TOPIC, retry.records[:1], RequestId("p1", 1))
+    assert run.script == tuple(Ask(RequestId("p1", number), "f1", shorter) for number in (2, 3))
+    assert operation_text(shorter).endswith(", first_attempt p1.1")
+    assert max(map(len, tried)) == 1
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize("part", ["variant_of", "_smaller_clusters", "_with_requests_in_order"])
+def test_a_failing_simplifier_leaves_a_run_with_the_violation(part, monkeypatch, capsys):
+    monkeypatch.setattr(simplifying, part, lambda _: [].index(1))
+
+    assert EARLY_ACK.caught_by in simplified(EARLY_ACK.play()).broken
+    assert "the checker could not finish shrinking" in capsys.readouterr().err
+
+
+def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_shows_it():
+    seen = EARLY_ACK.play()
+    stage = Stage(small_layout())
+    stage.tick("c1")
+    with suppress(BreachError):
+        stage.player.fail(*seen.player.breaches)
+    unseen = Run(stage.player, tuple(stage.script))
+
+    assert not unseen.fails_like(seen, seen.broken)
+    assert seen.fails_like(unseen, seen.broken)
+
+
+def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work():
+    names = ["no_acknowledged_record_is_lost", "every_valid_request_succeeds", "healing_finishes"]
+    breaches = [Breach(name, "") for name in names]
+
+    assert worst_first(reversed(breaches)) == breaches
+
+
+@pytest.mark.slow
+def test_a_vanished_topic_is_reported_by_its_clients_and_not_by_an_unhealed_copy():
+    def forgets_handovers(node, event):
+        after, sends = vnode.step(node, event)
+        return replace(after, handovers=Map()), sends
+
+    roles = Roles(vnode=forgets_handovers)
+    stage = Stage(small_layout(), roles)
+    stage.produce("a")
+    follower = stage.truth.log(ROOT).head.replicas[-1].broker
+    stage.produce("b", lose=kind(None, to=follower))
+    stage.ask(Roll(ROOT), lose=kind(None, to=follower))
+    stage.begin(AddVnode("v2"), lose=kind("Handover"))
+    script = [*stage.script, Serve(0, (TOPIC,), begins_idle=True)]
+    failed = play_script(stage.network.layout, script, roles)
+
+    assert failed.broken == {"healing_finishes"}
+    assert simplified(failed).broken == {"every_valid_request_succeeds"}

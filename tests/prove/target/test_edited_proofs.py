@@ -1,0 +1,162 @@
+"""The proofs in a copy of the checkout whose rules are edited."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from malachi_model.checker.support.exits import Exit
+from testbed.checkouts import ROOT, Checkout
+from testbed.outcomes import PROVE, verdict_of
+from testbed.pinned_patches import DESIGN_CHANGES, LOSSY_EDITS, patched
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
+]
+STORE = "reference/target/store.py"
+GUARANTEES = "checker/model/target/invariants/guarantees.py"
+GUIDE = (ROOT / "docs/guides/prove-a-change.md").read_text("utf-8")
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    """A temporary copy of the project, whose files a test may edit."""
+    return Checkout(tmp_path_factory.mktemp("proofs"))
+
+
+def news_after_edit(copy):
+    """Repeat the proof for the edits in the copied project, and return the result as JSON."""
+    program = (
+        "import json; from malachi_model.checker.commands.proofs import after_edit;"
+        "print(json.dumps(after_edit.proof_after_edit(1).as_json()))"
+    )
+    variables = os.environ | copy.variables
+    return json.loads(subprocess.check_output([sys.executable, "-c", program], env=variables))
+
+
+@pytest.mark.long_except("leader-only-field")
+@pytest.mark.parametrize(
+    "patch",
+    [*sorted(LOSSY_EDITS.glob("*.patch")), DESIGN_CHANGES / "harmful-seal-by-two.patch"],
+    ids=lambda patch: patch.stem,
+)
+def test_an_edit_that_loses_records_is_refuted(copy, patch):
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
+
+    assert verdict == "refuted", reason
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "patch", sorted(LOSSY_EDITS.glob("undecided/*")), ids=lambda patch: patch.stem
+)
+def test_an_edit_that_loses_records_only_beyond_the_bounds_is_not_proved(copy, patch):
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"), patch)
+
+    assert verdict in {"unknown", "refuted"}, reason
+
+
+@pytest.mark.long
+def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
+    """This is also the control of the two tests above, whose patches are for the same rules.
+
+    If the prover refuted or doubted those rules without any harmful patch, the two tests would show
+    nothing.
+    """
+    patch = DESIGN_CHANGES / "correct-new-message.patch"
+    with patched(copy, patch):
+        verdict, reason = verdict_of(copy.run(*PROVE), patch)
+
+    assert verdict == "proved", reason
+
+
+def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_revision(copy):
+    """Revision 3 has changed what an `Expire` guarantees, and the older vnode relies on more."""
+    with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
+        done = copy.run(*PROVE, "vnode", "Expire", "--runs", "0")
+
+    (step,) = (it for it in json.loads(done.stdout)["steps"] if it["step"] == "a vnode gets Expire")
+    assert step["laws"]
+    assert not step["unknown"]
+    assert not any(law["refuted"] for law in step["laws"])
+
+
+def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
+    with copy.edited(STORE, copy.with_first_line(STORE, "locate", "_ = frontend")):
+        news = news_after_edit(copy)
+
+    assert (news["verdict"], news["held"]) == ("proved", ["a store gets Locate"])
+
+
+def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_undecided(copy):
+    line = "if message.segment.id.range_id.topic == 'scratch': return ()[1:]"
+    with copy.edited(STORE, copy.with_first_line(STORE, "locate", line)):
+        news = news_after_edit(copy)
+
+    assert news["verdict"] == "unknown"
+    assert re.search(rf"{STORE}:\d+: no path takes .*'scratch'` is true", news["lines"][1])
+    assert any("beyond the bounds: target.store.locate" in line for line in news["lines"])
+
+
+def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(copy):
+    line = "if message.segment.id.range_id.topic == 'scratch': return ()"
+    text = copy.with_first_line(STORE, "locate", line)
+    # The second edit is in code that only other obligations run.
+    fence = "return fence(store, "
+    assert fence in text
+    with copy.edited(STORE, text.replace(fence, "return fence(*[store], ", 1)):
+        done = copy.run("prove", "--protocol", "target", "store", "Locate", "--runs", "0")
+
+    unreached = re.findall(rf"(?m)^not proved: an edited branch: {STORE}:\d+ in (.*)", done.stdout)
+    assert done.returncode == Exit.UNDETERMINED
+    assert any(re.match(r"locate: .*'scratch'` was never true", each) for each in unreached)
+    assert any(not each.startswith("locate") for each in unreached)
+    assert "the chosen obligation holds" in done.stdout
+    assert "\nNot checked: an edited branch (" in done.stdout
+
+
+def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
+    rolling, line = "reference/rolling.py", "if front is None: return ()"
+    program = """
+from malachi_model.checker.commands.proofs.obligation_runs import with_untried_edits
+from malachi_model.checker.prove.proof_run import Proofs, ProofSetup, obligations
+asked = ProofSetup(segments=1)
+proofs = Proofs(asked, asked.rules(None))
+for name in obligations(asked.rules(None), 1):
+    if "record" in name and "exercised" in proofs.prove_and_cache(name)[0]:
+        print(with_untried_edits([proofs.cached_result(name)])[1]["unknown"])
+        break
+"""
+    with copy.edited(rolling, copy.with_first_line(rolling, "record_seal", line)):
+        variables = os.environ | copy.variables
+        said = subprocess.check_output([sys.executable, "-c", program], env=variables, text=True)
+
+    assert re.match(rf"{rolling}:\d+ in record_seal: .*`front is None` was never true", said)
+
+
+@pytest.mark.long_except("part")
+@pytest.mark.parametrize("extent", ["part", "whole"])
+def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, extent, tmp_path):
+    roles, guarantee = re.findall(r"(?s)```diff\n(.*?)```", GUIDE)
+    (tmp_path / "roles.patch").write_text(roles)
+    words = ("Purge", "Expire") if extent == "part" else ()
+    with (
+        patched(copy, tmp_path / "roles.patch"),
+        copy.edited(GUARANTEES, (copy.root / GUARANTEES).read_text("utf-8")),
+    ):
+        before = copy.run("prove", "--protocol", "target", "--edited", "--runs", "2", "--jobs", "1")
+        command = ["git", "apply"]
+        subprocess.run(command, input=guarantee, text=True, cwd=copy.root, check=True)
+        after = copy.run("prove", "--protocol", "target", "--jobs", "1", "--assume-uniform", *words)
+
+    assert before.returncode == Exit.BROKEN
+    assert before.stdout.startswith(re.search(r"(?s)```text\n(.*?)```", GUIDE)[1])
+    assert "No harm in 2 random runs" in before.stdout
+    assert ("the 2 chosen obligations hold" if words else "\nPASS: ") in after.stdout

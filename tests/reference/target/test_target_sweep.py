@@ -1,0 +1,21 @@
+"""An order to remove a copy goes to a broker, whose disk may be newer than its inventory."""
+
+from malachi_model.checker.model.target.simulator.actions import LoseDisk
+from tests.support.target.target_stage import Stage, kind
+
+
+def test_late_inventories_of_lost_disks_remove_no_copy_from_the_disks_that_replaced_them():
+    stage = Stage()
+    stage.produce("a")
+    stage.roll()
+    stage.tick("c2", hold=kind("Inventory"))
+    for broker in stage.brokers():
+        stage.do(LoseDisk(broker))
+        stage.coordinate()
+    assert stage.segment().moves == 3
+
+    stage.tick("c2", lose=kind("Inventory"))
+    stage.release()
+    stage.tick("c2")
+
+    assert stage.values() == ["a"]

@@ -1,0 +1,223 @@
+"""`findings --exunit`: its tests fail on a broker in today's form, and pass with their repair."""
+
+import os
+import shutil
+import subprocess
+from collections import defaultdict
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES, source_of
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.report.malachi.bugs.bug_tests import server_test
+from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER
+from malachi_model.checker.report.malachi.exunit.elixir_steps import (
+    NoHelperError,
+    body_lines,
+    elixir_term,
+)
+from malachi_model.checker.report.malachi.exunit.todays_runs import find_harmful_run
+from malachi_model.checker.report.malachi.exunit.version_guard import called_functions
+from tests.support.searches.shared_searches import shared_with_commands
+
+pytestmark = pytest.mark.slow
+
+ELIXIR = Path(__file__).parents[2] / "elixir"
+TESTED = [each for each in STATUSES.values() if each.promise]
+FIXES = [
+    (each.finding, fix) for each in TESTED for fix in {",".join(each.repairs), each.switch} - {""}
+]
+EVERY = ",".join(REPAIRS)
+PROJECT = """defmodule Checkout.MixProject do
+  use Mix.Project
+  def project, do: [app: :malachi, version: "0.0.0"]
+end
+"""
+
+needs_elixir = pytest.mark.skipif(
+    shutil.which("mix") is None, reason="elixir is not installed: apt-get install elixir"
+)
+
+
+def in_checkout(folder, *command):
+    """Run a command in an Elixir project, in the test environment and with no repairs enabled."""
+    environment = {**os.environ, "REPAIRS": "", "MIX_ENV": "test"}
+    return subprocess.run(
+        command,
+        cwd=folder,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=600,
+        check=False,
+    )
+
+
+@pytest.fixture(scope="module")
+def checkout(tmp_path_factory):
+    """A Mix project with the broker in today's form, and the generated tests."""
+    folder = tmp_path_factory.mktemp("checkout")
+    for source in ("malachi", "today"):
+        shutil.copytree(ELIXIR / source, folder / "lib", dirs_exist_ok=True)
+    with shared_with_commands():
+        assert run(["findings", "--exunit", str(folder / "test" / "holes")]) == 0
+    (folder / "mix.exs").write_text(PROJECT, "utf-8")
+    (folder / "test" / "test_helper.exs").write_text("ExUnit.start()\n", "utf-8")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def mix_test(checkout):
+    """Run the generated ExUnit tests."""
+    return in_checkout(checkout, "mix", "test", "test/holes")
+
+
+@pytest.fixture(scope="module")
+def outcomes(checkout, mix_test):
+    """By the value of REPAIRS and by finding, what came of its test."""
+    assert "tests, " in mix_test.stdout, mix_test.stderr
+    values = ("none", EVERY, *sorted({fix for _, fix in FIXES}))
+    compiled = "_build/test/lib/malachi/ebin"
+    done = in_checkout(checkout, "elixir", "-pa", compiled, ELIXIR / "switches.exs", *values)
+    assert done.returncode == 0, done.stderr
+    found = defaultdict(dict)
+    for value, finding, outcome in map(str.split, done.stdout.splitlines()):
+        found[value][finding] = outcome
+    return found
+
+
+@needs_elixir
+def test_mix_test_runs_them_all_without_a_warning(mix_test):
+    assert f"{len(TESTED)} tests, {len(TESTED)} failures" in mix_test.stdout
+    assert "test/holes" not in mix_test.stderr
+
+
+@needs_elixir
+def test_each_fails_by_its_assertion_while_its_hole_is_open(outcomes):
+    assert outcomes["none"] == {each.finding: "refuted" for each in TESTED}
+
+
+@needs_elixir
+@pytest.mark.parametrize(("finding", "fix"), sorted(FIXES))
+def test_each_passes_with_its_repair_or_its_switch(outcomes, finding, fix):
+    assert outcomes[fix][finding] == "passed"
+
+
+@needs_elixir
+def test_all_pass_with_all_repairs(outcomes):
+    assert outcomes[EVERY] == {each.finding: "passed" for each in TESTED}
+
+
+@needs_elixir
+def test_the_repair_of_one_hole_leaves_the_others_open(outcomes):
+    assert {outcomes["fetch-topic"][each] for each in ("F15", "F50", "F29", "F20")} == {"refuted"}
+    assert {outcomes["keep-edge"][each] for each in ("F50", "F29")} == {"refuted"}
+    assert {outcomes["keep-latch"][each] for each in ("F60", "F42", "F36")} == {"refuted"}
+
+
+@needs_elixir
+def test_the_files_are_laid_out_as_the_formatter_does(checkout):
+    done = in_checkout(checkout, "mix", "format", "--check-formatted", "test/holes/*.exs")
+
+    assert done.returncode == 0, done.stderr
+
+
+@needs_elixir
+def test_the_version_guards_list_exactly_the_functions_that_the_files_call():
+    sources = sorted((ELIXIR.parents[1] / "checker/report/malachi/exunit").rglob("*.exs"))
+
+    done = in_checkout(ELIXIR, "elixir", "called_functions.exs", *sources)
+
+    called = {name: tuple(calls) for name, *calls in map(str.split, done.stdout.splitlines())}
+    assert called == {source.name: called_functions(source.name) for source in sources}
+
+
+@needs_elixir
+def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tmp_path):
+    shutil.copytree(checkout / "test", tmp_path / "test")
+    (tmp_path / "mix.exs").write_text(PROJECT, "utf-8")
+    (tmp_path / "lib").mkdir()
+    old_broker = "defmodule Malachi.Broker do\n def open(_), do: :ok\n def journal, do: :ok\nend"
+    (tmp_path / "lib" / "broker.ex").write_text(old_broker, "utf-8")
+
+    done = in_checkout(tmp_path, "mix", "test", "test/holes")
+
+    assert done.returncode == 1
+    assert done.stderr.count("Broker.journal/1") == 1
+    assert "Broker.open/1" not in done.stderr
+    assert source_of("Broker")[1][:8] in done.stderr
+    assert "failure" not in done.stdout
+
+
+@needs_elixir
+def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
+    (tmp_path / "test.exs").write_text(server_test(BUGS["expired-range"]), "utf-8")
+
+    done = in_checkout(tmp_path, "elixir", "test.exs")
+
+    assert done.returncode == 1
+    assert "BrokerServer.fetch_range/4" in done.stderr
+    assert source_of("BrokerServer")[1][:8] in done.stderr
+
+
+def test_each_hole_that_was_run_on_malachi_has_a_file(checkout):
+    names = {each.name for each in (checkout / "test" / "holes").iterdir()}
+    run_there = [it for it in HOLES if status_of(it).rank == STATUSES["F60"].rank]
+
+    assert names >= {HELPER, *(f"{each.name.replace('-', '_')}_test.exs" for each in run_there)}
+    assert all(each.is_in_code for each in TESTED)
+
+
+def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(checkout, golden):
+    text = (checkout / "test" / "holes" / "forgotten_fence_test.exs").read_text("utf-8")
+    words = " ".join(text.replace("#", "").split())
+
+    assert "Repair keep-latch (REP-18, step 10 of the plan)" in words
+    golden("findings", words, HELPER)
+
+
+def test_named_findings_get_their_tests_alone(tmp_path, capsys, golden):
+    assert run(["findings", "F15", "F62", "--exunit", str(tmp_path)]) == 0
+
+    assert {each.name for each in tmp_path.iterdir()} == {HELPER, "expired_range_test.exs"}
+    golden("findings", capsys.readouterr().out, "F62")
+
+
+def test_a_file_that_was_changed_is_kept_and_nothing_is_written(tmp_path, capsys, golden):
+    assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
+    assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
+    (tmp_path / HELPER).write_text("mine", "utf-8")
+
+    assert run(["findings", "F50", "--exunit", str(tmp_path)]) == 2
+    golden("findings", capsys.readouterr().err, HELPER)
+    assert (tmp_path / HELPER).read_text("utf-8") == "mine"
+    assert not (tmp_path / "closed_head_test.exs").exists()
+
+
+@pytest.mark.parametrize(
+    ("given", "code"), [(["F62"], 5), (["F35"], 5), (["--remedies"], 2), (["--format", "json"], 2)]
+)
+def test_nothing_is_written_without_a_test_or_with_another_mode(tmp_path, given, code):
+    assert run(["findings", *given, "--exunit", str(tmp_path / "holes")]) == code
+    assert not (tmp_path / "holes").exists()
+
+
+def test_a_step_that_the_helper_cannot_do_is_not_left_out():
+    found = find_harmful_run(STATUSES["F15"].scope)
+    first, *others = found.moments
+    faulty = first._replace(task=first.task._replace(fault="the answer is lost"))
+
+    for unsayable in (
+        find_harmful_run(STATUSES["F72"].scope),
+        replace(found, moments=(faulty, *others)),
+    ):
+        with pytest.raises(NoHelperError):
+            list(body_lines(unsayable, ""))
+
+
+def test_a_string_stays_text_in_elixir():
+    assert elixir_term('a "b" #{c}') == r'"a \"b\" \#{c}"'

@@ -1,0 +1,68 @@
+"""The options of pytest that `.ci/run` uses, and the fixtures that follow from them."""
+
+import os
+import shlex
+from pathlib import Path
+
+import pytest
+
+from tests.support.harness import sharing
+
+
+def pytest_addoption(parser):
+    parser.addoption(
+        "--list-failures",
+        metavar="FILE",
+        type=Path,
+        help="Write the id of each failed test to FILE, quoted for a shell.",
+    )
+    parser.addoption(
+        "--shared",
+        metavar="DIR",
+        type=Path,
+        help="Share searches and installed wheels with other runs on the same sources, in DIR. "
+        "The tests marked after_check take the verdicts of a `check` from DIR/cache.",
+    )
+
+
+def pytest_itemcollected(item):
+    """Refuse the mark `after_check` outside the one folder in which `.ci/run` looks for it."""
+    if item.get_closest_marker("after_check") and item.path.parent.name != "project":
+        pytest.fail(f"{item.nodeid}: only tests in tests/project can be marked after_check")
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    """Write the file of `--list-failures`."""
+    file = config.getoption("list_failures")
+    # Only an xdist worker has `workerinput`, and it has seen only some of the tests.
+    if file is not None and not hasattr(config, "workerinput"):
+        stats = terminalreporter.stats
+        failed = {each.nodeid for kind in ("failed", "error") for each in stats.get(kind, ())}
+        file.write_text("".join(f"{shlex.quote(each)}\n" for each in sorted(failed)), "utf-8")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_folder(request, tmp_path_factory):
+    """The folder in which workers, and the parts of a run of CI, share what is slow to make.
+
+    A single process shares no searches: `mutants` runs each test with many versions of the
+    reference. The parent of the workers' folders is new in each run.
+    """
+    folder = request.config.getoption("shared")
+    if folder is None and hasattr(request.config, "workerinput"):
+        folder = tmp_path_factory.getbasetemp().parent / "shared"
+    if folder is not None:
+        sharing.use_folder(folder)
+    return folder or tmp_path_factory.getbasetemp()
+
+
+@pytest.fixture
+def with_cache_of_check(shared_folder):
+    """The environment for a command that reuses the verdicts which `check` has cached in CI.
+
+    Outside CI, that cache begins empty.
+    """
+    return os.environ | {
+        "MALACHI_MODEL_CACHE": str(shared_folder / "cache"),
+        "MALACHI_MODEL_NO_CACHE": "0",
+    }

@@ -1,0 +1,41 @@
+"""Searches that several test files need. Each runs once in a run of the tests."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+from unittest.mock import patch
+
+from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.parallel.parallel_searches import Searches
+from malachi_model.checker.report.malachi.exunit import todays_runs
+from malachi_model.checker.search.breadth_first import search
+from tests.support.harness.sharing import shared
+
+BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
+
+
+@shared
+def shortest_run(scope, **options):
+    """Return a script's shortest harmful run, without the model, which cannot be pickled."""
+    found = todays_runs.find_harmful_run(scope, **options)
+    return found and replace(found, model=None)
+
+
+@shared
+def report_of(name):
+    """Return the report of the search for a seeded defect, or for a known bug's counterexample."""
+    return search(BUILDS[name]())
+
+
+@contextmanager
+def shared_with_commands():
+    """Let `defects` and `findings` use the shared searches in place of their own."""
+
+    def cached(_searches, job):
+        return next((report_of(name) for name in BUILDS if BUILDS[name] == job.build), None)
+
+    with (
+        patch.object(Searches, "cached_report", cached),
+        patch("malachi_model.checker.commands.core.findings.find_harmful_run", shortest_run),
+    ):
+        yield
