@@ -65,8 +65,11 @@ def is_in(name: str, package: str) -> bool:
         ("spec", ("reference", "checker")),
         ("reference", ("spec.laws", "checker")),
         ("checker.search", ("spec", "reference", "checker.model")),
+        ("checker.model.malachi", ("checker.model.target", "reference.target")),
+        ("checker.model.target", ("checker.model.malachi", "spec.laws")),
+        ("checker.model.common", ("reference", "spec.laws")),
     ],
-    ids=["spec", "reference", "search"],
+    ids=["spec", "reference", "search", "malachi", "target", "common"],
 )
 def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> None:
     inside = [path for path in modules() if is_in(dotted(path), package)]
@@ -105,6 +108,44 @@ def test_no_module_imports_itself_in_a_circle() -> None:
     assert not circles
 
 
+def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
+    """The folders at which two modules' paths part: `a/b` and `a/c` for a/b/d/x.py and a/c/y.py."""
+    depth = len(Path(os.path.commonpath([one.parent, other.parent])).parts) + 1
+    return tuple(name_of(Path(*path.parent.parts[:depth])) for path in (one, other))
+
+
+def test_no_two_folders_import_each_other() -> None:
+    """A circle through further folders counts too, and so does one with a folder's own modules."""
+    paths = {dotted(path): path for path in modules() if path.is_relative_to(ROOT / "checker")}
+    graph = nx.DiGraph(
+        folders_that_differ(path, paths[name])
+        for path in paths.values()
+        for name in imports(path)
+        if name in paths
+    )
+
+    circles = [each for each in nx.strongly_connected_components(graph) if len(each) > 1]
+
+    # The engine uses `search.model`, and `search.explore` uses the engine. Both names are released.
+    assert circles == [{"checker/search", "checker/search/compiled"}]
+
+
+def test_no_module_is_imported_by_a_former_name() -> None:
+    """Such an import works, but neither these tests nor the cache's key would follow it."""
+    found = {(name_of(it), name) for it in modules() for name in imports(it) if name not in KNOWN}
+
+    assert found == set()
+
+
+def test_each_generated_file_is_listed_with_its_command() -> None:
+    folder = ROOT / "checker/generated"
+    table = (folder / "README.md").read_text("utf-8").partition("\n## ")[0]
+
+    listed = re.findall(r"(?m)^\| `([\w.]+)/?` \|.*\| `.+` \|$", table)
+
+    assert {*listed, "README.md"} == {each.name for each in folder.glob("[!._]*")}
+
+
 def test_no_module_is_called_by_a_name_that_says_nothing() -> None:
     assert [name_of(path) for path in modules() if path.stem in FORBIDDEN_NAMES] == []
 
@@ -133,7 +174,7 @@ CORE = ("generated", "support", "versions", "search", "model", "report")
 
 
 def allowed(table: int) -> dict[str, set[str]]:
-    """What one of the manual's two tables of folders lets each folder import."""
+    """What one of the manual's tables of folders lets each folder import."""
     section = (ROOT / "docs/maintainers/folders.md").read_text("utf-8").partition("## Folders")[2]
     found: dict[str, set[str]] = {}
     for line in re.findall(r"(?m)(?:^\| `.*\n)+", section)[table].splitlines():
@@ -145,7 +186,10 @@ def allowed(table: int) -> dict[str, set[str]]:
     return found
 
 
-@pytest.mark.parametrize(("table", "inside"), [(0, "checker"), (1, "checker.model")])
+@pytest.mark.parametrize(
+    ("table", "inside"),
+    [*enumerate(["checker", "checker.model", "checker.model.target", "checker.model.malachi"])],
+)
 def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
     may, found = allowed(table), set()
 
