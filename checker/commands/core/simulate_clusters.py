@@ -18,6 +18,7 @@ from malachi_model.checker.commands.core.shared.random_runs import (
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.parallel.campaign import Tally
 from malachi_model.checker.model.target.own_design import limits_of_own_design
+from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
@@ -29,6 +30,7 @@ from malachi_model.checker.support.verdicts import (
     Failed,
     Item,
     Passed,
+    Untested,
     conclude,
     protocol_title,
 )
@@ -139,6 +141,14 @@ class Simulating:
             yield from sampled.cost_lines()
         if failure is not None:
             yield from sampled.failure_lines(failure)
+            return
+        for name, replies in self._new_requests(sampled.tally).items():
+            yield f"The new request {name} was answered {counted(replies, 'time')}."
+
+    def _new_requests(self, tally: Tally) -> dict[str, int]:
+        """Return how often each request that the user has added was answered."""
+        names = NEW_REQUESTS if self.protocol is TARGET else ()
+        return {name: tally.answered[name] for name in names}
 
     def _conclusion(self, sampled: Sampled, failure: ShrunkRun | None) -> Conclusion:
         """Return the verdict on the runs."""
@@ -157,6 +167,12 @@ class Simulating:
             limits.append("Random runs can miss bugs.")
         else:
             item = unfinished(name, f"they stopped early, after {counted(tally.runs, 'run')}")
+        items: list[Item] = [item]
+        for request, replies in self._new_requests(tally).items():
+            if not replies and failure is None:
+                reason = "no run got a reply to it, other than `unavailable`"
+                items.append(Untested(f"the new request {request}", reason, kind="not exercised"))
+                next_step = "give more --runs, and check that the frontend handles the request."
         protocol = protocol_title(self.protocol.adjective)
         claim = pass_claim(has_known_bugs=bool(tally.holes))
-        return conclude(Checklist(protocol, claim, [item], " ".join(limits), next_step))
+        return conclude(Checklist(protocol, claim, items, " ".join(limits), next_step))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.target.simulator.new_requests import EXTENDED, is_new
+from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
 from malachi_model.checker.support.wording import listed
 
 
@@ -14,5 +14,5 @@ def limits_of_own_design() -> Iterator[str]:
         yield f"You have replaced {listed(replaced)}."
     if added := [invariant.__name__ for some in OWN.added.values() for invariant in some]:
         yield f"You have added {listed(added)}."
-    if requests := [kind.__name__ for kind in EXTENDED if is_new(kind)]:
-        yield f"No built-in invariant knows the right reply to {listed(requests)}."
+    if NEW_REQUESTS:
+        yield f"No built-in invariant knows the right reply to {listed(NEW_REQUESTS)}."

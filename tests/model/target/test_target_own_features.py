@@ -8,7 +8,10 @@ import subprocess
 
 import pytest
 
+from malachi_model.checker.commands.core import simulate_clusters
+from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_types import Violated
+from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import ROOT, Checkout
 
 DATA = ROOT / "tests/data"
@@ -24,6 +27,11 @@ replicas = 1
 repeats = true
 first = ["p0 asks f1 to commit 0:0 in t/r0"]
 requests = ["o1 asks f1 to Forget group=g range_id=t/r0", "p1 asks f1 to commit 0:0 in t/r0"]
+"""
+NOT_AFTER_THE_REPLY = """
+def no_committed_position_is_forgotten(truth, change):
+    call = truth.calls.get(change.after.request)
+    return "it takes effect after its reply" if call and call.result is not None else None
 """
 
 
@@ -66,6 +74,30 @@ def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
     for done in (drawn, replayed, searched):
         assert "violates a_request_changes_positions_once" in done.stdout
         assert "You have replaced no_committed_position_is_forgotten." in done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lines", ["", "most_segments = 1"], ids=["plain", "covering"])
+@pytest.mark.parametrize("is_wrong", [False, True])
+def test_a_search_checks_a_change_with_the_replies_of_that_moment(tmp_path, lines, is_wrong):
+    copy = checkout_with(tmp_path, FORGET, *["new_request/mistake-not-remembered"] * is_wrong)
+    (copy.root / "spec/own_invariants.py").write_text(NOT_AFTER_THE_REPLY, "utf-8")
+    (copy.root / "forget.toml").write_text(SCOPE + lines, "utf-8")
+
+    done = copy.run("check", "forget.toml")
+
+    assert done.returncode == int(is_wrong), done.stdout + done.stderr
+    assert ("What happened: The client o1 asked to Forget" in done.stdout) == is_wrong
+
+
+def test_a_new_request_that_was_never_answered_is_no_pass(monkeypatch, capsys):
+    monkeypatch.setattr(simulate_clusters, "NEW_REQUESTS", ("Produce", "Forget"))
+
+    assert run([*SIMULATE, "2"]) == Exit.UNDETERMINED
+
+    said = capsys.readouterr().out
+    assert re.search("Produce was answered [1-9]", said)
+    assert "Forget was answered 0 times" in said
 
 
 def test_a_case_reports_the_violation_of_an_invariant_that_cites_no_rule():

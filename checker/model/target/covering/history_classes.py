@@ -195,6 +195,7 @@ class GhostClasses:
         before_replies = facts, calls
         after_replies = self.judges.after_answers(facts, calls, note.responses)
         violations = self.judges.in_ghosts(before_replies, after_replies)
+        violations = violations or self.judges.in_change(ghost.facts, facts, calls)
         return Ghost(*after_replies, faults, is_broken=bool(violations))
 
     def _class_of(self, ghost: Ghost) -> Hashable:

@@ -76,6 +76,7 @@ from malachi_model.checker.model.target.covering.state_checks import (
     StateChecker,
 )
 from malachi_model.checker.model.target.covering.system import NodeState, TargetSystem
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.scopes.goals import conditions_of
 from malachi_model.checker.model.target.scopes.history_variables import (
     BUILT_IN,
@@ -360,9 +361,11 @@ class Attempt:
         law = self.laws[replay.broken[0]]
         replay = self.replayer.shrunk(replay, lambda shorter: law.name in shorter.broken)
         # As a second opinion, the simulator of the random runs has to object to the run too. It
-        # knows only the built-in invariants.
+        # does not know the invariants that are passed to the library's `check`.
         run = played(self.scope.wiring, replay.happenings)
         if law.name in _names_of(SAFETY) and not run.broken:
+            if any(invariant.__name__ == law.name for invariant in OWN.all):
+                raise UndecidedError(f"a violation of {law.name} that a single run does not show")
             raise InternalError(f"{self.model.name}: the plain network does not break {law.name}")
         broken = LawReport(law.name, law.clause, law.sentence, "broken")
         return Trace(self.model.initial, replay.moves, broken)

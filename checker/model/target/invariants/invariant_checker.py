@@ -143,9 +143,17 @@ class Judge:
         if self.network.nodes[played.node] is not played.before or played.message is None:
             breaches += self._node_changed(played, played.node)
         # A reply is checked when it is sent, because a client could get it at once.
-        for _, message in played.sent:
-            if isinstance(message, Response):
-                breaches += self._answered(message)
+        replies = [message for _, message in played.sent if isinstance(message, Response)]
+        if len(replies) > 1 and OWN.all:
+            # A user's invariant may compare replies. A search shows it all those of the step, and
+            # checks them in the order of their ids.
+            replies.sort(key=lambda reply: reply.request)
+            for reply in replies:
+                self._record(reply)
+        for reply in replies:
+            breaches += self._answered(reply)
+        if OWN.added["segment"] and not breaches:
+            breaches += self._in_any_segment(played, played.node, replies)
         if self.history is not None:
             self.history.observe(played)
             harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
@@ -153,6 +161,22 @@ class Judge:
             false_guarantees = [Breach(name, harm) for harm in harms if harm is not None]
             breaches += false_guarantees[:1]
         return breaches
+
+    def _in_any_segment(
+        self, played: Played, name: Address, replies: list[Response]
+    ) -> Iterator[Breach]:
+        """Check the user's invariants of segments as a search does: they may read any segment."""
+        node = self.network.nodes[name]
+        if replies or (isinstance(node, Store | Vnode) and node is not played.before):
+            for segment in self.truth.listed():
+                yield from breaches_of(OWN.added["segment"], self.truth, segment)
+
+    def _record(self, response: Response) -> Call:
+        """Add a reply to its call, and return that call."""
+        begun = self.calls[response.request]
+        call = replace(begun, result=response.result, until=self.truth.index_for(begun.operation))
+        self.calls[call.request] = call
+        return call
 
     def _stores_installed(self, played: Played) -> None:
         """Begin to follow the stores that were added to the network since the previous step."""
@@ -268,9 +292,7 @@ class Judge:
 
     def _answered(self, response: Response) -> Iterator[Breach]:
         """Record a frontend's reply to a client, and yield the violations that it causes."""
-        truth, begun = self.truth, self.calls[response.request]
-        call = replace(begun, result=response.result, until=truth.index_for(begun.operation))
-        self.calls[call.request] = call
+        truth, call = self.truth, self._record(response)
         before, truth.promised = truth.promised, truth.promised_after(call)
         yield from breaches_of(OF_ANSWERS, truth, call)
         if call.request in self._flaws:

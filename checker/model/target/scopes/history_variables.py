@@ -101,7 +101,9 @@ class Invariants:
     of_segments: tuple[Callable[[Truth, Segment], str | None], ...] = COPY_INVARIANTS
     """Their truth has no calls."""
     of_changes: tuple[Callable[[Truth, Change], str | None], ...] = LISTING_INVARIANTS
-    """Their truth has no stores. A change is checked in each state until the next change."""
+    """Their truth has no stores. A change is checked in each state until the next change, except
+    by the invariants of `spec/own_invariants.py`.
+    """
     of_answers: tuple[Callable[[Truth, Call], str | None], ...] = ANSWER_INVARIANTS
     """Their truth has no stores."""
 
@@ -212,9 +214,20 @@ class Judges:
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
         self.invariants = invariants
+        self.at_changes = tuple(
+            invariant
+            for invariant in invariants.of_changes
+            if invariant in SAFETY.of_changes and invariant not in BUILT_IN.of_changes
+        )
+        """The user's invariants about changes, which need not stay true when a reply follows.
+
+        As in a single run, they are checked only in the step that makes the change.
+        """
+        self._after_changes = [it for it in invariants.of_changes if it not in self.at_changes]
         # The search asks for each invariant by itself, and one call checks all of a kind.
         self._of_segments = cache(self._judge_segments)
         self._of_changes = cache(self._judge_changes)
+        self._of_new_changes = cache(self._judge_new_changes)
         self._of_answers = cache(self._judge_answers)
 
     def truth(
@@ -262,7 +275,7 @@ class Judges:
         # Each kind has its invariants, the variables that they read, and what checks all of them.
         kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
             (self.invariants.of_segments, (FACTS, *self.layout.brokers), self._of_segments),
-            (self.invariants.of_changes, (FACTS, CALLS), self._of_changes),
+            (self._after_changes, (FACTS, CALLS), self._of_changes),
         )
         return tuple(
             Law(*title_of(each), reads, partial(_holds, each.__name__, judge))
@@ -271,8 +284,12 @@ class Judges:
         )
 
     def step_laws(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
-        """Return the invariants about replies, to be checked on the steps of the named rules."""
-        return tuple(
+        """Return the invariants about replies, for the named rules' steps, and `at_changes`."""
+        of_changes = tuple(
+            StepLaw(*title_of(each), frozenset(), partial(_holds, each.__name__, self.in_step))
+            for each in self.at_changes
+        )
+        return of_changes + tuple(
             StepLaw(*title_of(each), rule_names, partial(_holds, each.__name__, self.in_step))
             for each in self.invariants.of_answers
         )
@@ -284,8 +301,15 @@ class Judges:
         return {**of_segments, **self._of_changes(state[FACTS], state[CALLS])}
 
     def in_step(self, _step: Step | None, before: Parts, after: Parts) -> Harms:
-        """Return the violations in the replies that are sent between two states."""
-        return self._of_answers(before[FACTS], before[CALLS], after[CALLS])
+        """Return the violations in the replies and the changes between two states."""
+        if CALLS not in before:  # A step that does not read the calls makes neither.
+            return {}
+        harms = self._of_answers(before[FACTS], before[CALLS], after[CALLS])
+        return {**harms, **self.in_change(before[FACTS], after[FACTS], after[CALLS])}
+
+    def in_change(self, before: Facts, after: Facts, calls: Calls) -> Harms:
+        """Return the violations of `at_changes` in the versions that only `after` has."""
+        return self._of_new_changes(before, after, calls) if self.at_changes else {}
 
     def in_ghosts(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
         """Return those violations of a step that show in the history variables alone."""
@@ -314,7 +338,16 @@ class Judges:
         """Check the invariants about the metadata, for the latest change of every topic."""
         truth = self.truth(facts, calls)
         changes = (latest_change(truth, name) for name in sorted(facts.listings))
-        return _harms(self.invariants.of_changes, truth, filter(None, changes))
+        return _harms(self._after_changes, truth, filter(None, changes))
+
+    def _judge_new_changes(self, before: Facts, after: Facts, calls: Calls) -> Harms:
+        truth = self.truth(after, calls)
+        changes = (
+            latest_change(truth, name)
+            for name in sorted(after.listings)
+            if len(after.listings[name]) > len(before.listings.get(name, ()))
+        )
+        return _harms(self.at_changes, truth, filter(None, changes))
 
     def _judge_answers(self, facts: Facts, before: Calls, after: Calls) -> Harms:
         """Check the invariants about replies, for each one that `after` has and `before` lacks."""

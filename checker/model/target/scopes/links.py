@@ -421,7 +421,8 @@ class NodeRule:
         if isinstance(before, Vnode) and isinstance(after, Vnode):
             cause = happening.message if isinstance(happening, Arrival) else None
             clocks = self.wiring.judges.clocks
-            return (after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, clocks),)
+            facts = after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, clocks)
+            return (facts, *ghosts[1:])
         calls = ghosts[1]  # The node is a frontend, whose rule has both history variables.
         return self.wiring.judges.after_answers(facts, calls, reaction.responses)
 
@@ -469,4 +470,7 @@ def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Itera
     if isinstance(node, Frontend):
         yield NodeRule(reactions, (FACTS, CALLS)).step(f"{source.step_name}, answering", "answer")
     elif isinstance(node, Store | Vnode):
-        yield NodeRule(reactions, (FACTS,)).step(f"{source.step_name}, writing", source.rule_name)
+        # An invariant that is checked in a step sees only the variables of that step.
+        is_checked = isinstance(node, Vnode) and wiring.judges.at_changes
+        ghosts = (FACTS, CALLS) if is_checked else (FACTS,)
+        yield NodeRule(reactions, ghosts).step(f"{source.step_name}, writing", source.rule_name)

@@ -91,6 +91,12 @@ def _checked(step: ClientStep, client: Client, event: Event) -> Stepped:
     match returned:
         case (Client(), output) if isinstance(output, _OUTPUT):
             return stepped
+        case (state, output) if isinstance(output, _OUTPUT):
+            raise RuleError(
+                f"on {type(event).__name__}, the client returns a state of the class"
+                f" {type(state).__name__}: use a frozen dataclass that inherits from"
+                f" {Client.__module__}.Client, with a default for each field"
+            )
         case _:
             quoted = cut_middle(repr(returned), LONGEST_VALUE)
             raise RuleError(

@@ -53,3 +53,5 @@ EXTENDED: tuple[type, ...] = tuple(
     kind for kind in get_args(Operation) if is_new(kind) or new_fields(kind)
 )
 """The kinds of requests that are new, or have a new field."""
+NEW_REQUESTS: tuple[str, ...] = tuple(kind.__name__ for kind in EXTENDED if is_new(kind))
+"""The names of the kinds that are new."""

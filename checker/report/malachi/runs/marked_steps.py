@@ -55,6 +55,7 @@ class Change:
     build: Callable[[], Model]
     """Builds the correct model, while the edits are undone."""
     edits: Sequence[Edit] = ()
+    is_target: bool = False
 
     def undone(self) -> AbstractContextManager[object]:
         """Return a context in which the edited functions have their old code."""
@@ -63,12 +64,12 @@ class Change:
 
 def defect_in(scope: Scope) -> Change:
     """Return the change of a run in which a seeded defect was put into a scope."""
-    return Change(DEFECT, scope.build)
+    return Change(DEFECT, scope.build, is_target=scope.is_target)
 
 
 def edit_in(scope: Scope, edits: Sequence[Edit]) -> Change | None:
     """Return the change of a run of a scope after some edits, or None if there are none."""
-    return Change(EDIT, scope.build, edits) if edits else None
+    return Change(EDIT, scope.build, edits, scope.is_target) if edits else None
 
 
 class Result(NamedTuple):
@@ -111,6 +112,8 @@ def marked_run(
     run = _marked(model, list(_actions(model, trace, steps)), steps, show, change)
     if run.numbers or not steps or trace.law.verdict != "broken" or is_cluster(trace.initial):
         return run
+    if change.is_target:
+        return run  # The target's invariants call no rule, and their arguments cannot be compared.
     # An invariant of a small model may call a rule itself, or require that some step is possible.
     ending = Action(len(steps) - 1, partial(_look_at_end, trace))
     return _marked(model, [ending], steps, show, change)

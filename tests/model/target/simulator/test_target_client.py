@@ -94,6 +94,11 @@ def test_a_client_that_returns_nonsense_is_blamed():
         Cluster(roles=Roles(client=lambda state, _event: state)).create_topic("t")
 
 
+def test_a_client_with_a_state_of_another_class_is_told_what_to_inherit_from():
+    with pytest.raises(RuleError, match=r"class dict: .* inherits from \S+client.Client"):
+        Cluster(roles=Roles(client=lambda _state, event: ({}, event.operation))).create_topic("t")
+
+
 @pytest.mark.slow
 def test_a_random_run_has_retries_and_its_script_plays_them_again():
     run = play_seed(1, RETRYING)
