@@ -1,4 +1,4 @@
-"""The clauses of the chapters, as values: what messages quote and what tables list."""
+"""The rules of the chapters, as values: what messages quote and what tables list."""
 
 import re
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ TARGET_PAGES = tuple(
 """The pages that follow the first page of the target's chapter, in reading order."""
 
 _HEADINGS = re.compile(r"^(?=#{1,3} )", re.MULTILINE)
-_CLAUSE = re.compile(r"### [A-Z]+-\d+ ")
+_RULE_ID = re.compile(r"### [A-Z]+-\d+ ")
 _ITEMS = re.compile(r"\n(?=- |\d+\. )")
 _TRAILER = re.compile(r"(Functions|Commands|Replies|Properties): ([^.]+)\.")
 
@@ -36,7 +36,7 @@ class Clause:
     """One thing that holds."""
 
     id: str
-    """`ROL-7`; never given to another clause."""
+    """`ROL-7`; never given to another rule."""
     title: str
     sentence: str
     why: str
@@ -52,9 +52,9 @@ class Clause:
 
 @cache
 def clauses() -> tuple[Clause, ...]:
-    """Return all clauses, in reading order."""
+    """Return all rules, in reading order."""
     names = (name for chapter in CHAPTERS for name in pages_of(chapter))
-    return tuple(clause for name in names for clause in clauses_of(name, page(name)))
+    return tuple(spec_rule for name in names for spec_rule in clauses_of(name, page(name)))
 
 
 def pages_of(chapter: str) -> tuple[str, ...]:
@@ -68,24 +68,24 @@ def page(name: str) -> str:
 
 
 def clauses_of(chapter: str, text: str) -> tuple[Clause, ...]:
-    """Parse the clauses in the text of a chapter, or of one of its pages such as `target/store`."""
+    """Parse the rules in the text of a chapter, or of one of its pages such as `target/store`."""
     sections = _HEADINGS.split(text)
-    return tuple(_clause(chapter, section) for section in sections if _CLAUSE.match(section))
+    return tuple(_spec_rule(chapter, section) for section in sections if _RULE_ID.match(section))
 
 
 def clause_of(clause_id: str) -> Clause:
-    """Return the clause with this id, or raise KeyError."""
-    return _clause_by_id()[clause_id]
+    """Return the rule with this id, or raise KeyError."""
+    return _spec_rule_by_id()[clause_id]
 
 
 def sentence_of(clause_id: str) -> str:
-    """Return the sentence of the clause with this id, or raise KeyError."""
+    """Return the sentence of the rule with this id, or raise KeyError."""
     return clause_of(clause_id).sentence
 
 
 @cache
-def _clause_by_id() -> Mapping[str, Clause]:
-    return MappingProxyType({clause.id: clause for clause in clauses()})
+def _spec_rule_by_id() -> Mapping[str, Clause]:
+    return MappingProxyType({spec_rule.id: spec_rule for spec_rule in clauses()})
 
 
 def _unwrapped(paragraph: str) -> str:
@@ -93,13 +93,13 @@ def _unwrapped(paragraph: str) -> str:
     return "\n".join(" ".join(item.split()) for item in _ITEMS.split(paragraph))
 
 
-def _clause(page_name: str, section: str) -> Clause:
+def _spec_rule(page_name: str, section: str) -> Clause:
     heading, *paragraphs = map(_unwrapped, section.strip().split("\n\n"))
-    clause_id, _, title = heading.removeprefix("### ").partition(" ")
+    rule_id, _, title = heading.removeprefix("### ").partition(" ")
     trailer = paragraphs.pop() if _TRAILER.match(paragraphs[-1]) else ""
     names = {kind: tuple(listed.split(", ")) for kind, listed in _TRAILER.findall(trailer)}
     return Clause(
-        id=clause_id,
+        id=rule_id,
         title=title,
         sentence=paragraphs[0],
         why="\n\n".join(paragraphs[1:]),

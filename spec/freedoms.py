@@ -1,6 +1,6 @@
 """Where an implementation is free: what the source leaves open, and is judged by its results alone.
 
-The source promises results. How they are come by is told by the clauses as the reference does it,
+The source promises results. How they are come by is told by the rules as the reference does it,
 and an implementation may do it otherwise in the places that are named here, and in no others.
 """
 
@@ -19,7 +19,7 @@ class Freedom:
     calls: frozenset[str]
     """The functions of the source in which it is."""
     clauses: tuple[str, ...]
-    """The clauses that tell how the reference does it."""
+    """The rules that tell how the reference does it."""
 
 
 READS = Freedom(

@@ -5,8 +5,8 @@ at its back, by records that somebody produced. It loses nothing but at its fron
 A record that was acknowledged stands in the queue of its key from then on. A consumer takes the
 records of a queue in order, each once, and is told of those that retention took before it came.
 
-The machine refines it: `queue` says which queue a topic stands for, the laws of `spec.laws.ideal`
-hold every step of the machine to a step of a queue.
+The machine refines it: `queue` says which queue a topic stands for, the invariants of
+`spec.laws.ideal` hold every step of the machine to a step of a queue.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -14,7 +14,7 @@ from typing import Literal, ParamSpec
 from malachi_model.spec.sentences import SENTENCES
 
 Judgement = Callable[..., bool]
-"""A law of `spec.laws`, or a premise of one: takes values of `spec.truth`."""
+"""An invariant of `spec.laws`, or a precondition of one: takes values of `spec.truth`."""
 P = ParamSpec("P")
 
 Event = Literal[
@@ -67,9 +67,9 @@ Event = Literal[
     "an answer to a client",  # see `spec.answers`
     "a step of a repair",  # see `spec.laws.repairs`
 ]
-"""What a step can do. A law that names none of these holds in every state."""
+"""What a step can do. An invariant that names none of these holds in every state."""
 
-_PREMISES: dict[Judgement, "Premise"] = {}
+_PRECONDITIONS: dict[Judgement, "Premise"] = {}
 _EVENTS: dict[Judgement, tuple[Event, ...]] = {}
 _TEMPTING: set[Judgement] = set()
 
@@ -95,25 +95,25 @@ def where(
 ) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
     """Return a decorator that registers an invariant with a precondition: see `Premise`."""
 
-    def marked(law: Callable[P, bool]) -> Callable[P, bool]:
-        _PREMISES[law] = Premise(words, is_met, never)
-        return law
+    def marked(invariant: Callable[P, bool]) -> Callable[P, bool]:
+        _PRECONDITIONS[invariant] = Premise(words, is_met, never)
+        return invariant
 
     return marked
 
 
 def everywhere(law: Callable[P, bool]) -> Callable[P, bool]:
     """Register an invariant that has no precondition."""
-    _PREMISES[law] = Premise("", lambda *_, **__: True)
+    _PRECONDITIONS[law] = Premise("", lambda *_, **__: True)
     return law
 
 
 def after(*events: Event) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
     """Return a decorator that makes an invariant apply to steps with one of these events."""
 
-    def marked(law: Callable[P, bool]) -> Callable[P, bool]:
-        _EVENTS[law] = events
-        return law
+    def marked(invariant: Callable[P, bool]) -> Callable[P, bool]:
+        _EVENTS[invariant] = events
+        return invariant
 
     return marked
 
@@ -136,28 +136,30 @@ def is_tempting(law: Judgement) -> bool:
 
 def laws_read() -> dict[str, Judgement]:
     """Return the invariants that imported modules have registered so far, by name."""
-    return {law.__name__: law for law in _PREMISES}
+    return {invariant.__name__: invariant for invariant in _PRECONDITIONS}
 
 
 def premises() -> dict[str, Premise]:
     """Return the precondition of each registered invariant, by the invariant's name."""
-    return {law.__name__: premise for law, premise in _PREMISES.items()}
+    return {invariant.__name__: precondition for invariant, precondition in _PRECONDITIONS.items()}
 
 
 def premise_of(law: Judgement) -> Premise:
     """Return the precondition of a registered invariant."""
-    assert law in _PREMISES, f"the law {getattr(law, '__name__', law)} does not say when it speaks"
-    return _PREMISES[law]
+    assert law in _PRECONDITIONS, (
+        f"the law {getattr(law, '__name__', law)} does not say when it speaks"
+    )
+    return _PRECONDITIONS[law]
 
 
-_CLAUSE = re.compile(r"\[([A-Z]+-\d+)\]")
+_RULE_ID = re.compile(r"\[([A-Z]+-\d+)\]")
 
 
 @cache
 def clause_cited(law: Judgement) -> str:
-    """Return the clause id with which an invariant's docstring begins."""
-    found = _CLAUSE.match(law.__doc__ or "")
-    assert found is not None, f"the law {law.__name__} cites no clause"
+    """Return the rule id with which an invariant's docstring begins."""
+    found = _RULE_ID.match(law.__doc__ or "")
+    assert found is not None, f"the invariant {law.__name__} cites no rule"
     return found[1]
 
 

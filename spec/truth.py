@@ -1,7 +1,7 @@
-"""All that a law may look at: what is listed, stored, remembered and acknowledged.
+"""All that an invariant may look at: what is listed, stored, remembered and acknowledged.
 
-A world shows its states to the laws as these values, so the laws know neither the reference nor
-any other machine.
+A scope shows its states to the invariants as these values, so the invariants know neither the
+reference nor any other machine.
 """
 
 from dataclasses import dataclass, field

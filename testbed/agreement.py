@@ -31,7 +31,7 @@ class Compared:
 
 
 def verdict(report: Report) -> str:
-    """Answer what came of the laws: a search that leaves states out calls no rule dead."""
+    """Answer what came of the invariants: a search that leaves states out calls no rule dead."""
     if report.trace is not None:
         return "broken"
     return "unfinished" if report.stopped_by else "holds"

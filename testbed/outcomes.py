@@ -71,7 +71,10 @@ def verdict_of(
         edited = edited_names(patch)
         steps = [step for step in steps if not _is_about_old_rules(step, edited)]
     reasons = [
-        f"{it['step']}: {law['law']}" for it in steps for law in it["laws"] if law["refuted"]
+        f"{it['step']}: {invariant['law']}"
+        for it in steps
+        for invariant in it["laws"]
+        if invariant["refuted"]
     ]
     reasons += [f"{it['step']}: {it['unknown']}" for it in steps if it["unknown"]]
     if reasons:

@@ -207,11 +207,11 @@ def of_message(task: Task) -> Iterator[Claim]:
 
 def judge_search(name: str, **settings: Any) -> tuple[int, Counter[str], set[str]]:  # noqa: ANN401 - fields of `Script`
     """Return the number of states, how often each part was judged, and the parts that broke."""
-    world = settings_named(name)
-    assert world is not None
-    assert world.script is not None
-    script = replace(world.script, **settings)
-    space = OpenSpace(script, world.faults, Stepper(script.setup, rules_of(name)))
+    scope_settings = settings_named(name)
+    assert scope_settings is not None
+    assert scope_settings.script is not None
+    script = replace(scope_settings.script, **settings)
+    space = OpenSpace(script, scope_settings.faults, Stepper(script.setup, rules_of(name)))
     judged, broken, step = Counter[str](), set[str](), cache(after_a_step)
 
     def note(claims: Iterable[Judged]) -> None:
@@ -247,7 +247,7 @@ def judge_search(name: str, **settings: Any) -> tuple[int, Counter[str], set[str
         past, disks = judge_node(past, state[1])
         if (state, past) not in seen:
             seen.add((state, past))
-            for task in state[0].parts[0]:
+            for task in state[0].variables[0]:
                 judge_part(past, disks, of_message, task)
             moves = super(OpenSpace, space).moves(state)  # without the audit, which is no move
             left += ((to, past) for _, to, _, option, _ in moves if is_in_scope(option))

@@ -18,8 +18,8 @@ from malachi_model.checker.library import api_page
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
-from malachi_model.checker.model.malachi.defects.seeding import build_without_laws
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
+from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
@@ -72,17 +72,28 @@ def figures() -> Iterator[Figure]:
 
     for it in (each for each in FINDINGS if each.remedy):
         failing = sorted(it.remedy.failing_in(it.scope, it.scope))
-        build = partial(build_without_laws, partial(it.remedy.build, it.scope), failing)
+        build = partial(build_without_invariants, partial(it.remedy.build, it.scope), failing)
         before = states_of("name", it.name)
         yield Figure(it.name, FINDINGS_FILE, before, it.remedy.states, SMALL_STATES, build)
-    for it in (each for each in ASSUMPTIONS if each.law is None):
+    for it in (each for each in ASSUMPTIONS if each.invariant is None):
         before = states_of("name", it.name)
         yield Figure(it.name, ASSUMPTIONS_FILE, before, it.states, SMALL_STATES, it.build)
     for it in (
         each for each in read_entries().values() if each.change and each.states != UNCOUNTED
     ):
-        build = partial(build_without_laws, partial(FAULTS[it.change].put_into, it.scope), [it.law])
-        yield Figure(it.law, NECESSITY_FILE, states_of("law", it.law), it.states, FEW_STATES, build)
+        build = partial(
+            build_without_invariants,
+            partial(DEFECTS_BY_NAME[it.change].put_into, it.scope),
+            [it.invariant],
+        )
+        yield Figure(
+            it.invariant,
+            NECESSITY_FILE,
+            states_of("invariant", it.invariant),
+            it.states,
+            FEW_STATES,
+            build,
+        )
     for it in (each for each in BEYOND if each.ended != OPEN):
         before = rf'\n\["?{re.escape(it.scope)}"?\.beyond\]$.*?^"?{it.bound}"? = \["[^"]*", '
         build = scope_named(it.name).build

@@ -1,4 +1,4 @@
-"""Is the judge of client histories right, and how fast is it?
+"""Is the checker of client histories right, and how fast is it?
 
 Random histories of a small cluster, whose logs are damaged in several ways, are judged and compared
 with an oracle that tries every order in which the records may have been stored. Prints how often
@@ -62,7 +62,7 @@ for line in sys.stdin:
 
 
 def compare(logs: int) -> int:
-    """Compare the judge with the oracle; the exit code."""
+    """Compare the checker with the oracle; the exit code."""
     table: Counter[tuple[str, str, str]] = Counter()
     wrong = 0
     for seed in range(logs):
@@ -90,7 +90,7 @@ def judged(arguments: Sequence[str]) -> int:
 
 
 @contextmanager
-def judge_of(commit: str) -> Iterator[Callable[[Sequence[str]], int]]:
+def checker_of(commit: str) -> Iterator[Callable[[Sequence[str]], int]]:
     """The same with the sources of a commit, in one process for all calls."""
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
@@ -122,7 +122,7 @@ def formats(logs: int, commits: Sequence[str]) -> int:
     wrong = 0
     with suppress(KeyboardInterrupt), ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
-        earlier = {each: stack.enter_context(judge_of(each)) for each in commits}
+        earlier = {each: stack.enter_context(checker_of(each)) for each in commits}
         for seed, found in ((at, each) for at in range(logs) for each in written(at)):
             arguments = found.arguments(folder)
             code = judged(arguments)

@@ -17,7 +17,7 @@ from functools import partial
 
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
-from testbed.scenes.scene_cases import Difference, RandomDraw, departure, explored
+from testbed.scenes.scene_cases import Difference, RandomDraw, explored, mismatch
 from testbed.scenes.scenes import SCENES
 
 INPUTS = 10_000
@@ -57,7 +57,7 @@ def compared(inputs: int, name: str) -> Compared:
         while met is None and count < inputs:
             # Some draws are none that the scene speaks of: they are no inputs.
             with suppress(ExcludedError):
-                met = departure(scene, found, RandomDraw(source))
+                met = mismatch(scene, found, RandomDraw(source))
                 count += 1
     paths = sum(len(each) for each in found.values())
     return Compared(name, paths, count, time.process_time() - started, met)

@@ -33,7 +33,7 @@ def count_failures(step: int, seeds: range, *, has_adopted: bool) -> int:
     failing = [each.failing for each in parts if each.failing is not None]
     print(
         f"{step:>2}. {names[-1]:<18} seeds {seeds[0]} to {seeds[-1]}: {len(failing)} fail,"
-        f" {total.holes.total()} end at a known hole, {spent:.0f} s of CPU",
+        f" {total.bugs.total()} end at a known bug, {spent:.0f} s of CPU",
         flush=True,
     )
     for seed in failing:

@@ -1,21 +1,23 @@
 """How well `conform run` explains the defective brokers that ship, and how tight its lists are.
 
-`python -m bench.detection.causes` prints for how many the first cause names the clause of the
+`python -m bench.detection.causes` prints for how many the first cause names the rule of the
 defect. It then writes a list of known failures for each, and counts the brokers with a second
 defect that pass it.
 """
 
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
-from testbed.defects.causes import clauses_of, first_clause, passes, results_of
+from testbed.defects.causes import first_spec_rule, passes, results_of, spec_rules_of
 
-BROKERS = tuple(each for each in FAULTY_BROKERS if not each.hole)
+BROKERS = tuple(each for each in FAULTY_BROKERS if not each.protocol_bug)
 
 
 def main() -> None:
     """Print both figures."""
     results = {each.name: results_of(each) for each in BROKERS}
     missed = [
-        each.name for each in BROKERS if first_clause(results[each.name]) not in clauses_of(each)
+        each.name
+        for each in BROKERS
+        if first_spec_rule(results[each.name]) not in spec_rules_of(each)
     ]
     print(f"the first cause names the clause: {len(BROKERS) - len(missed)} of {len(BROKERS)}")
     print(f"another clause: {', '.join(missed)}")

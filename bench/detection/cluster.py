@@ -25,7 +25,7 @@ import psutil
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.model.common.terms import to_json_line
 from malachi_model.checker.observe.logs.lines import events_from_files
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.campaign import Campaign, Damage
@@ -54,7 +54,7 @@ LOGGED |= {"six-": RECOMMENDED, "three-": RECOMMENDED[:3]}
 FATES = ("none", "missed", "destroyed", "duplicate")
 """Clients miss a record; only the stores show its loss; it is lost, and a duplicate survives."""
 COLUMNS = ("differ", "departs", *LOGGED, "earliest", "allowed")
-"""The last: nothing is impossible, and the judge names a call that differs in an allowed way."""
+"""The last: nothing is impossible, and the checker names a call that differs in an allowed way."""
 
 
 def number(name: str, default: int) -> Callable[[Any], Any]:
@@ -66,8 +66,8 @@ def brokers_of(_context: click.Context, _option: object, given: str | None) -> l
     """The defective brokers of a module, or some or all of those that ship."""
     if given and given.endswith(".py"):
         return list(runpy.run_path(given)["FAULTY_BROKERS"])
-    # A broker that only leaves a hole of the protocol open is the reference itself.
-    shipped = {each.name: each for each in FAULTY_BROKERS if not each.hole}
+    # A broker that only leaves a bug of the protocol open is the reference itself.
+    shipped = {each.name: each for each in FAULTY_BROKERS if not each.protocol_bug}
     return [shipped[name] for name in (given.split(",") if given else shipped)]
 
 
@@ -96,7 +96,7 @@ def hunt(seeds: int, enough: Damage, broker: FaultyBroker) -> tuple[dict[Damage,
                 first.setdefault(each, campaign.runs)
         if enough in first:
             break
-    worst = max(campaign.departures.values(), key=lambda each: each.damage, default=None)
+    worst = max(campaign.mismatches.values(), key=lambda each: each.damage, default=None)
     return first, f"{worst.harm.kind}: {worst.harm.text}" if worst and worst.harm else ""
 
 
@@ -107,7 +107,7 @@ def hunt(seeds: int, enough: Damage, broker: FaultyBroker) -> tuple[dict[Damage,
 @workers_option
 def harm(brokers: Sequence[FaultyBroker], seeds: int, promises: bool, workers: int) -> None:
     """After how many seeds `cluster` shows each defective broker's mismatch, and its harm."""
-    work = partial(hunt, seeds, Damage.PROMISE if promises else Damage.SERVICE)
+    work = partial(hunt, seeds, Damage.PROMISE if promises else Damage.WORSE_SERVICE)
     totals: Counter[Damage] = Counter()
     print("broker  departs    harm promise")
     for at, (first, said) in map_in_workers(work, brokers, workers):
@@ -127,17 +127,17 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
         if lines == correct:
             continue
         found[broker.name, "differ"] += 1
-        found[broker.name, "departs"] += run.departure is not None
+        found[broker.name, "departs"] += run.mismatch is not None
         for name, kinds in LOGGED.items():
             thin = thinned(lines, kinds, has_stamps=name != "bare", has_counts="-" not in name)
             report = judged(thin)
             wrong = report.impossible
             found[broker.name, name] += bool(wrong)
             found[broker.name, "allowed"] += name == "all" and bool(report.variations) and not wrong
-            if wrong and name == "all" and run.departure:
+            if wrong and name == "all" and run.mismatch:
                 # A log may differ within a freedom first; `cluster` knows the first mismatch.
                 first = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
-                del run.steps[run.departure.step + 1 :]
+                del run.steps[run.mismatch.step + 1 :]
                 departs = sum(1 for _ in event_log_lines(run, has_stamps=False)) - 1
                 found[broker.name, "earliest"] += wrong[0].place.line == max(first, departs)
     return found
@@ -276,12 +276,12 @@ def rate_of(paths: Sequence[Path], filling: int) -> float:
     with infrequent_gc():
         for path in paths:
             report, begun = LogReport(), time.process_time()
-            judge, read = EventLogJudge(report), events_from_files([path], report)
+            checker, read = EventLogChecker(report), events_from_files([path], report)
             for event in islice(read, filling):
-                judge.add_event(event)
+                checker.add_event(event)
             if filling:
                 begun = time.process_time()
-            judge_events(read, judge)
+            judge_events(read, checker)
             seen, seconds = seen + report.events - filling, seconds + time.process_time() - begun
             assert not report.impossible, report.impossible[0]
     return seen / seconds

@@ -50,7 +50,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.parallel.campaign import ClusterSampler, Tally
@@ -102,7 +102,7 @@ class Bug:
 
 def seeded_defects() -> Iterator[Bug]:
     """Yield our own defects of the documented rules."""
-    return (Bug(name, MALACHI, each.scope, each) for name, each in FAULTS.items())
+    return (Bug(name, MALACHI, each.scope, each) for name, each in DEFECTS_BY_NAME.items())
 
 
 def interactions() -> Iterator[Bug]:
@@ -209,7 +209,7 @@ def kept_parts(bug: Bug) -> Iterator[Part]:
         (it for it in ALL_SCOPES if it.level is Level.QUICK and protocol_of(it) in bug.protocols),
         key=recorded_states,
     )
-    own = [it for it in scopes if parse_name(it.name).world == parse_name(bug.scope).world]
+    own = [it for it in scopes if parse_name(it.name).base == parse_name(bug.scope).base]
     small = [it for it in scopes if it not in own and recorded_states(it) < SMALL_STATES]
     most = max(len(each.seeds(Level.QUICK)) for each in bug.protocols)
 

@@ -1,4 +1,4 @@
-"""Put each seeded fault into the counted scopes of its world, and say which invariant notices it.
+"""Put each seeded fault into the counted variants of its scope, and say which invariant notices it.
 
 Faults are recorded in the scopes in which they were first shown, most of them in the mode
 `authoritative`. This shows that the mode `raft` shows them too, and that the signature of no
@@ -8,8 +8,12 @@ finding hides one. Run it as `python -m bench.detection.defects_in_raft`.
 import sys
 from collections import Counter
 
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
-from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by, law_names_of
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
+from malachi_model.checker.model.malachi.defects.seeding import (
+    Defect,
+    invariant_names_of,
+    judged_by,
+)
 from malachi_model.checker.model.malachi.scopes.naming import scope_entry
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
@@ -20,7 +24,7 @@ def noticed(fault: Defect) -> tuple[Scope, str] | None:
     """The first of those scopes in which an invariant breaks, and that invariant."""
     for scope in defaults_for(fault):
         model = fault.put_into(scope.name)
-        trace = search(judged_by(model, law_names_of(model))).trace
+        trace = search(judged_by(model, invariant_names_of(model))).trace
         if trace is not None:
             return scope, trace.law.name
     return None
@@ -29,12 +33,12 @@ def noticed(fault: Defect) -> tuple[Scope, str] | None:
 def main() -> int:
     """Print a line for each fault, and the totals by mode. Fail if one is not noticed."""
     totals = Counter[str]()
-    for name in sys.argv[1:] or FAULTS:
-        if not scope_entry(FAULTS[name].scope):
-            print(name, f"needs {FAULTS[name].scope}, which is larger than the default")
+    for name in sys.argv[1:] or DEFECTS_BY_NAME:
+        if not scope_entry(DEFECTS_BY_NAME[name].scope):
+            print(name, f"needs {DEFECTS_BY_NAME[name].scope}, which is larger than the default")
             totals["beyond the default"] += 1
             continue
-        found = noticed(FAULTS[name])
+        found = noticed(DEFECTS_BY_NAME[name])
         totals["not noticed" if found is None else f"in {found[0].mode}"] += 1
         print(name, "not noticed" if found is None else f"{found[0].name} {found[1]}", flush=True)
     print(", ".join(f"{count} {where}" for where, count in totals.items()))

@@ -39,7 +39,7 @@ SCOPES = (
 def verdict_of(step: str, rules: Rules, replicas: int = 3, segments: int = 1) -> str:
     """Return `proved`, `refuted` or `unknown`."""
     result: Any = prove_step(step, rules, segments, 3_600, replicas=replicas, stops_at_first=True)
-    if any(law["refuted"] for law in result["laws"]):
+    if any(invariant["refuted"] for invariant in result["laws"]):
         return "refuted"
     return "proved" if result["unknown"] is None else "unknown"
 

@@ -1,4 +1,4 @@
-"""The CPU time until random runs find the hole of each repair that is left out.
+"""The CPU time until random runs find the bug of each repair that is left out.
 
     python -m bench.detection.random_runs [--seconds 150] [--seed 0] [REPAIR ...]
 
@@ -14,7 +14,7 @@ from testbed.defects.missing_repairs import runs_without
 
 
 def main() -> None:
-    """Print a row for each repair. End with 1 if a hole is not found in time."""
+    """Print a row for each repair. End with 1 if a bug is not found in time."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("repairs", nargs="*", metavar="REPAIR")
     parser.add_argument("--seconds", type=float, default=150, help="the CPU time for each repair")

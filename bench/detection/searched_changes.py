@@ -3,7 +3,7 @@
     python -m bench.detection.searched_changes [--scopes PATTERN] [PATCH ...]
 
 Each patch is applied to a copy of the source, which searches until a scope is broken. A row says so
-if the harm has shown only in a sample of service.
+if the harm has shown only in a sample of liveness.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from testbed.pinned_patches import patched
 BLIND = sorted((ROOT / "tests/data/blind_changes").glob("harmful-*.patch"))
 
 
-def first_breach(copy: Checkout, names: list[str]) -> str | None:
+def first_violation(copy: Checkout, names: list[str]) -> str | None:
     """Search these scopes, and describe the first counterexample."""
     done = copy.run("check", *names, "-x", "--format", "json", "--workers", "1")
     report = json.loads(done.stdout or "{}")
@@ -49,7 +49,7 @@ def main() -> None:
         copy = Checkout(Path(folder))
         for patch in asked.patches:
             with patched(copy, patch):
-                found = first_breach(copy, names)
+                found = first_violation(copy, names)
             caught += found is not None
             print(f"{patch.stem}: {found or 'MISSED'}", flush=True)
     print(f"{caught} of {len(asked.patches)} caught")

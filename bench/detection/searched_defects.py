@@ -3,7 +3,7 @@
     python -m bench.detection.searched_defects [--scopes PATTERN] [DEFECT ...]
 
 Each scope is searched once with the true roles, and again only with those defects that would have
-taken another step in it. The samples of service are left out.
+taken another step in it. The samples of liveness are left out.
 """
 
 import argparse

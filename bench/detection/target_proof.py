@@ -34,7 +34,7 @@ MOST_ADDED = 0.1
 def verdict_of(name: str, replicas: int = 3, hear: Hearer | None = None) -> str:
     """Return `proved`, `refuted` or `unknown`."""
     result = prove_obligation(name, Bounds(replicas), 3_600, hear)
-    if any(law["refuted"] for law in result["laws"]):
+    if any(invariant["refuted"] for invariant in result["laws"]):
         return "refuted"
     return "proved" if result["unknown"] is None else "unknown"
 
@@ -96,7 +96,7 @@ def runs() -> bool:
         started = time.process_time()
         run = play_seed(seed)
         between = time.process_time()
-        broken += with_messages_judged(run).player.breaches
+        broken += with_messages_judged(run).player.violations
         playing, judging = playing + between - started, judging + time.process_time() - between
     added = judging / playing
     print(f"judging its messages adds {added:.1%} to the time; broken: {broken}")

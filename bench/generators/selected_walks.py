@@ -108,7 +108,7 @@ class Builder:
 
     def replay(self, scenario: Scenario) -> Draft:
         """Return a draft with the steps of a scenario."""
-        draft = Draft(self._chance, scenario.world, self._visits, self.coverage)
+        draft = Draft(self._chance, scenario.backend, self._visits, self.coverage)
         for step in scenario.steps:
             draft.add_step(step)
         return draft
@@ -183,8 +183,8 @@ class Builder:
 
 def is_idle(call: MadeCall) -> bool:
     """Return whether a call changes neither the frontend nor the cluster."""
-    worlds = (each.world for each in call.did.exchanges)
-    return call.did.front == call.front and all(each is call.world for each in worlds)
+    backends = (each.backend for each in call.did.exchanges)
+    return call.did.front == call.front and all(each is call.backend for each in backends)
 
 
 def without_idle_calls(draft: Draft) -> Scenario:

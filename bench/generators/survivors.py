@@ -28,33 +28,33 @@ SORTED = Path(__file__).with_name("sorted_survivors.json")
 RUNS = 500
 MOST_PLAYS = 30
 """A mutant is given up after so many runs in which it changes a call."""
-MOST_BREACHES = 3
+MOST_VIOLATIONS = 3
 """So many failing runs of a mutant are tried as tests."""
 
 
 def verdicts(gaps: Gaps, mutants: Sequence[Mutant], seeds: range) -> Iterator[tuple[str, str]]:
     """Yield the name of each mutant with its verdict, and close the gaps on the way."""
     watch, left = MutantWatch(mutants), {each.name: each for each in mutants}
-    plays, breaches = Counter[str](), Counter[str]()
+    plays, violations = Counter[str](), Counter[str]()
     found = dict.fromkeys(left, f"changes no call: in {len(seeds)} runs")
     for seed in seeds:
         for name in watch.differing_in(partial(gaps.broken_in, seed), left):
             plays[name] += 1
             is_closed = False
-            if breach := _breach_in(gaps, left[name], seed):
-                breaches[name] += 1
+            if violation := _violation_in(gaps, left[name], seed):
+                violations[name] += 1
                 is_closed = gaps.close(left[name], seed)
                 kind = "breaks a run, and now fails" if is_closed else "breaks a run, and passes"
-                found[name] = f"{kind}: {breach}, seed {seed}"
-            elif not breaches[name]:
+                found[name] = f"{kind}: {violation}, seed {seed}"
+            elif not violations[name]:
                 found[name] = f"breaks nothing: in {plays[name]} runs in which it changes a call"
-            if is_closed or plays[name] == MOST_PLAYS or breaches[name] == MOST_BREACHES:
+            if is_closed or plays[name] == MOST_PLAYS or violations[name] == MOST_VIOLATIONS:
                 del left[name]
                 yield name, found.pop(name)
     yield from found.items()
 
 
-def _breach_in(gaps: Gaps, mutant: Mutant, seed: int) -> str | None:
+def _violation_in(gaps: Gaps, mutant: Mutant, seed: int) -> str | None:
     with with_code(function_of(mutant), mutated_code(mutant)):
         try:
             return min(gaps.broken_in(seed), default=None)

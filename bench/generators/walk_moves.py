@@ -185,7 +185,7 @@ class Mover(Surroundings):
 
     def install_view(self) -> None:
         """Give the frontend the newest view or an older one, perhaps without some vnodes."""
-        chance, ring = self.chance, self.draft.world.authority.ring
+        chance, ring = self.chance, self.draft.backend.authority.ring
         is_partial = ring[1:] and self.draft.half_the_time()
         unread = tuple(vnode for _, vnode in ring if is_partial and self.draft.half_the_time())
         name = chance.choice([None, None, None, *sorted(self.draft.remembered)])

@@ -128,7 +128,7 @@ class MutatedFrontend:
         """Return whether the mutant does anything else in a call than the reference did."""
         try:
             with self._mutated():
-                did = run_on_reference(*call.asked, call.front, call.world)
+                did = run_on_reference(*call.asked, call.front, call.backend)
         except Exception:  # noqa: BLE001 - whatever the mutant raises
             return True
         sent, due = ([it.effect for it in each.exchanges] for each in (did, call.did))

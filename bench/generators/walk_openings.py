@@ -13,7 +13,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario,
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
-from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.cases.transcripts import RecordingError
 from malachi_model.checker.model.malachi.calls.environment import CommandEffect, ReplicateEffect
 from malachi_model.checker.model.malachi.random.shrinking import script_of
@@ -43,7 +43,7 @@ def scenario_of_scope(name: str, about: str) -> Scenario:
     """Return the calls of one path through a scope. Raises RecordingError."""
     model = naming.model_of_scope(name)
     walked = simulate(model, walks=1)
-    trace = walked.trace or trace_of_moves(model, walked.longest, NO_LAW)
+    trace = walked.trace or trace_of_moves(model, walked.longest, NO_INVARIANT)
     case = transcript_of(model, trace, "opening").as_case(Heading("opening", about))
     scenario = realistic_scenario(scenario_of_case("opening", case))
     return replace(scenario, steps=tuple(filter(_is_on_the_wire, scenario.steps)))
@@ -73,7 +73,7 @@ def _steps_seen_by(broker: str, played: Draft) -> Iterator[Step]:
         if step.broker == broker:
             yield replace(step, broker=FRONTEND)
             continue
-        before = made.world
+        before = made.backend
         for effect, _, after, _ in made.did.exchanges:
             if isinstance(effect, CommandEffect) and after.authority != before.authority:
                 yield outer_event("authority_command", command=effect.command)

@@ -97,7 +97,7 @@ class Surroundings:
 
     def fence(self, segment_id: SegmentId, start: Offset) -> Offset:
         """Close a segment's log, and return its end."""
-        log = self.draft.world.logs.get(segment_id)
+        log = self.draft.backend.logs.get(segment_id)
         if log is None or not log.fenced:
             self.event("store_fence", segment=segment_id, start_offset=start)
         return self.draft.stored_end(segment_id, start)

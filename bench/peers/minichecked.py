@@ -33,7 +33,7 @@ def explore(size: Size) -> dict[str, object]:
         initial=initial(size),
         transitions=follow,
         invariants={
-            name: lambda parts, holds=holds: holds(State(**parts))
+            name: lambda variables, holds=holds: holds(State(**variables))
             for name, holds in INVARIANTS.items()
         },
     )

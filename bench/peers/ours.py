@@ -8,7 +8,7 @@ from malachi_model.checker.search.explore import FIRST_STATES, Options, search
 
 
 def main() -> None:
-    """Search one size, with every law judged and traces kept."""
+    """Search one size, with every invariant judged and traces kept."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("size", nargs=3, type=int, metavar="F S B")
     parser.add_argument("--workers", type=int, default=2)

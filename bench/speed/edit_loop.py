@@ -44,8 +44,8 @@ RULES = "checker/model/malachi/calls/rules.py"
 LOOKUP = """
 
 def _defect(rule):
-    from malachi_model.checker.model.malachi.defects.defects import FAULTS
-    return FAULTS[{name!r}].changes[rule]
+    from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
+    return DEFECTS_BY_NAME[{name!r}].changes[rule]
 """
 
 

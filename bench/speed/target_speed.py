@@ -3,7 +3,7 @@
     python -m bench.speed.target_speed [--release FOLDER | --ladder | --deep] [--states 30000000]
 
 It searches the default scopes. With `--release`, a checkout of a release then searches its own.
-`--ladder` gives three uncut scopes to the covering search, and to the plain one up to `--states`.
+`--ladder` gives three lossy scopes to the covering search, and to the plain one up to `--states`.
 `--deep` searches the three largest. All runs on one core. Seconds are processor seconds, and
 include building the model; the machine code is loaded before.
 """

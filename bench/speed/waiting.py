@@ -78,7 +78,7 @@ class Bench:
         return self.row(f"`check {name} --no-cache`", once)
 
     def large(self) -> None:
-        """A large world of the reference."""
+        """A large scope of the reference."""
         self.scope("roll:faults=2")
 
     def spin(self) -> None:

@@ -67,7 +67,7 @@ class Backend:
             for name, spread_by in arguments.pairs("policies", policies or {})
         )
         self.now = 0
-        self._world = environment.new_backend(mode, policies=defined)
+        self._backend = environment.new_backend(mode, policies=defined)
         self._latest: _Broker | None = None
         self._former_ranges: set[RangeId] = set()
         """The ranges that existed when a topic was removed. A stale view may still have them."""
@@ -75,9 +75,9 @@ class Backend:
     @property
     def view(self) -> View:
         """The control plane's newest state. Pass it to `Broker.put_cache` to refresh a view."""
-        if self._world.mode == "memory" and self._latest is not None:
+        if self._backend.mode == "memory" and self._latest is not None:
             return self._latest.state.view
-        return self._world.authority
+        return self._backend.authority
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
         """Apply a command, and return the sender's new view together with the reply.
@@ -85,25 +85,25 @@ class Backend:
         This is the default `command_fun`.
         """
         arguments.of_type("view", view, View)
-        call = Environment(self._world, now=Millis(arguments.integer("now", self.now)))
+        call = Environment(self._backend, now=Millis(arguments.integer("now", self.now)))
         if isinstance(command, DeleteTopic | ExtractTopic):
-            self._former_ranges.update(merged(self._world.authority).ranges)
+            self._former_ranges.update(merged(self._backend.authority).ranges)
         after, reply = call.command(view, arguments.command(command))
-        self._world = world = call.world
-        if world.repairs and world.mode == "raft":
-            after = rules_with(world.repairs).bring(world.authority, view, command, reply)
+        self._backend = backend = call.backend
+        if backend.repairs and backend.mode == "raft":
+            after = rules_with(backend.repairs).bring(backend.authority, view, command, reply)
         return after, reply
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Append a batch on all replicas of its segment. This is the default `replicate_fun`."""
-        call = Environment(self._world)
+        call = Environment(self._backend)
         reply = call.replicate(arguments.well_formed("dispatch", dispatch, Dispatch))
-        self._world = call.world
+        self._backend = call.backend
         return reply
 
     def read(self, broker: str, segment_id: SegmentId, offset: int, max_records: int) -> ReadReply:
         """Read the records of a segment. This is the default `read_fun`."""
-        return Environment(self._world).read(
+        return Environment(self._backend).read(
             Broker(arguments.of_type("broker", broker, str)),
             arguments.segment_id(segment_id),
             Offset(arguments.integer("offset", offset, 0)),
@@ -113,44 +113,46 @@ class Backend:
     def fence(self, roll: Roll) -> tuple[int, int]:
         """Close the segment of a roll for writes, and return its end offset and size in bytes."""
         arguments.roll(roll)
-        self._world, end, size = environment.fence_segment_log(
-            self._world, roll.segment_id, roll.start_offset
+        self._backend, end, size = environment.fence_segment_log(
+            self._backend, roll.segment_id, roll.start_offset
         )
         return end, size
 
     def remove(self, segment_id: SegmentId) -> None:
         """Delete the copies of a segment, as retention does after `Broker.delete_segment`."""
-        world = self._world
-        left = rules_with(world.repairs).remove(world.logs.get(arguments.segment_id(segment_id)))
-        world = environment.drop_segment(world, segment_id)
-        self._world = world if left is None else environment.with_log(world, segment_id, left)
+        backend = self._backend
+        left = rules_with(backend.repairs).remove(
+            backend.logs.get(arguments.segment_id(segment_id))
+        )
+        backend = environment.drop_segment(backend, segment_id)
+        self._backend = backend if left is None else environment.with_log(backend, segment_id, left)
 
     def _end_of(self, segment_id: SegmentId, segment: Segment) -> Offset:
         """Return where a segment ends: at its seal, or else where its primary's copy does."""
         if segment.length is not None:
             return Offset(segment.start_offset + segment.length)
-        log = self._world.logs.get(segment_id)
+        log = self._backend.logs.get(segment_id)
         return segment.start_offset if log is None else log.end
 
     def _checkpoint(self) -> Callable[[], None]:
         """Return a function that puts the control plane and the stores back as they are now."""
-        world = self._world
+        backend = self._backend
 
         def restore() -> None:
-            self._world = world
+            self._backend = backend
 
         return restore
 
     def _policy(self, name: PolicyName) -> TopicPolicy | None:
-        return self._world.policies.get(name)
+        return self._backend.policies.get(name)
 
     @property
     def _is_empty(self) -> bool:
-        return self._world.authority == single() and not self._former_ranges
+        return self._backend.authority == single() and not self._former_ranges
 
     def _require_own(self, view: View) -> None:
         """Raise ValueError if a view lists a range that a produce could never find here."""
-        if self._world.mode == "memory" or self._is_empty:
+        if self._backend.mode == "memory" or self._is_empty:
             return
         foreign = set(merged(view).ranges) - set(merged(self.view).ranges) - self._former_ranges
         if foreign:
@@ -162,19 +164,19 @@ class Backend:
 
     def _admit(self, broker: _Broker, repairs: frozenset[str], view: View | None) -> View:
         """Take on a broker, and return the view that it begins with. The first sets the repairs."""
-        if self._latest is not None and repairs != self._world.repairs:
+        if self._latest is not None and repairs != self._backend.repairs:
             raise ValueError("all brokers of a backend must have the same protocol and repairs")
         if view is None:
             view = self.view
         elif self._is_empty:
-            self._world = replace(self._world, authority=view)
+            self._backend = replace(self._backend, authority=view)
         self._latest = broker
-        self._world = replace(self._world, repairs=repairs)
+        self._backend = replace(self._backend, repairs=repairs)
         return view
 
     def _require_admitted(self, broker: _Broker) -> None:
         """Raise ValueError if a broker's commands would make a second control plane."""
-        if self._world.mode == "memory" and broker is not self._latest:
+        if self._backend.mode == "memory" and broker is not self._latest:
             raise ValueError(
                 "a backend in the mode memory has one broker, and a newer one has replaced this"
                 " one: share a Backend()"

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 
 def repairs_of_bug(name: str) -> Sequence[str] | None:
-    """Return the repairs of the hole or the bug with this name, or None if there is no such."""
+    """Return the repairs of the bug with this name, or None if there is no such."""
     from malachi_model.checker.model.malachi.bugs import bugs  # noqa: PLC0415 - only errors need it
 
     known = {each.name: each.repairs for each in bugs.BUGS.values()}
-    known.update((each.name, each.repairs) for each in bugs.HOLES)
+    known.update((each.name, each.repairs) for each in bugs.RANKED_PROTOCOL_BUGS)
     return known.get(name)

@@ -4,7 +4,7 @@ from collections import Counter, deque
 from random import Random
 
 from malachi_model.checker.library.requests import Pending
-from malachi_model.checker.model.target.invariants.invariant_checker import Judge
+from malachi_model.checker.model.target.invariants.invariant_checker import InvariantChecker
 from malachi_model.checker.model.target.simulator.actions import (
     Action,
     Ask,
@@ -47,7 +47,7 @@ class Driver:
     def __init__(self, layout: Layout, roles: Roles, seed: int, *, is_judged: bool) -> None:
         self.network = Network(layout, roles, remembers=False)
         self.dice = Random(seed)  # noqa: S311 - it has to repeat
-        self.judge = Judge(self.network) if is_judged else None
+        self.checker = InvariantChecker(self.network) if is_judged else None
         self.steps: deque[Played] = deque(maxlen=REMEMBERED_STEPS)
         self.seen_by_clients: list[Ask | Response] = []
         self.roots: dict[RangeId, RangeId] = {}
@@ -61,7 +61,7 @@ class Driver:
         self._requests = 0
 
     def do(self, action: Action) -> None:
-        """Carry out an action. If the run is judged, raise AssertionError at a breach."""
+        """Carry out an action. If the run is judged, raise AssertionError at a violation."""
         played = self.network.do(action)
         self.steps.append(played)
         message = played.message
@@ -71,8 +71,8 @@ class Driver:
             for topic in self.topics():
                 ranges = topic.metadata.ranges
                 self.roots.update((each, min(ranges)) for each in ranges if each not in self.roots)
-        for breach in self.judge.observe(played) if self.judge else ():
-            raise AssertionError(f"{breach.harm}. This violates {breach.invariant}.")
+        for violation in self.checker.observe(played) if self.checker else ():
+            raise AssertionError(f"{violation.harm}. This violates {violation.invariant}.")
         if isinstance(message, Response) and isinstance(action, Deliver):
             name = message.request.client
             if name in self._pending and self.network.sessions[name].ask.request == message.request:

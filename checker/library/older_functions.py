@@ -44,7 +44,9 @@ NEW_DUTIES: Mapping[str, str] = {
     "vnode.split": "TGT-59",
     "vnode.step": "TGT-26, TGT-54 to TGT-60",
 }
-"""The rules whose old bodies can break a promise of revision 2, with the clauses that they lack."""
+"""The rules whose old bodies can break a promise of revision 2,
+with the spec rules that they lack.
+"""
 
 
 class OwnFunction:

@@ -15,7 +15,7 @@ from typing import Any
 
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.roles.checking.cast import Cast
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
 from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError, start_over_pipes
@@ -89,7 +89,7 @@ class RolePrograms(Cast):
             on_error.callback(self._end)
             try:
                 yield
-            except ClauseError as error:
+            except RuleViolationError as error:
                 said = f"The {self.acting} breaks {error.clauses}: {error}."
                 raise AssertionError("\n  ".join([said, *error.details])) from None
             except ProgramError as error:

@@ -23,7 +23,7 @@ from typing import Any
 
 import malachi_model
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.prove.documented.obligations import obligations
@@ -70,7 +70,7 @@ class ProofSetup:
     segments: int = 3
     timeout: float = 300.0
     """The limit in seconds, both on CPU time per obligation and on each solver query."""
-    laws: frozenset[str] | None = None
+    invariants: frozenset[str] | None = None
     """The names of the invariants to prove; None for all."""
     without: frozenset[str] = frozenset()
     """The invariants to leave out: the proof neither assumes nor proves them."""
@@ -85,23 +85,25 @@ class ProofSetup:
         """Return the reference's rules, with this setup's repairs and with `defect`, if any."""
         if self.repairs is None:
             return rules_of(defect)
-        return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
+        return rules_with(self.repairs, {} if defect is None else DEFECTS_BY_NAME[defect].changes)
 
-    def is_wanted(self, law: str) -> bool:
+    def is_wanted(self, invariant: str) -> bool:
         """Return whether the named invariant is to be proved."""
-        return law not in self.without and (self.laws is None or law in self.laws)
+        return invariant not in self.without and (
+            self.invariants is None or invariant in self.invariants
+        )
 
     def as_plain(self) -> Plain:
         """Return the settings as a dict that can be written as JSON."""
-        laws = None if self.laws is None else sorted(self.laws)
-        return {**asdict(self), "laws": laws, "without": sorted(self.without)}
+        invariants = None if self.invariants is None else sorted(self.invariants)
+        return {**asdict(self), "invariants": invariants, "without": sorted(self.without)}
 
 
 def parse_proof_setup(given: Mapping[str, Any]) -> ProofSetup:
     """Restore proof settings from the dict that `ProofSetup.as_plain` returns."""
-    laws = None if given["laws"] is None else frozenset(given["laws"])
+    invariants = None if given["invariants"] is None else frozenset(given["invariants"])
     repairs = None if given["repairs"] is None else tuple(given["repairs"])
-    sets: dict[str, Any] = {"laws": laws, "without": frozenset(given["without"])}
+    sets: dict[str, Any] = {"invariants": invariants, "without": frozenset(given["without"])}
     return ProofSetup(**{**given, **sets, "repairs": repairs})
 
 
@@ -123,7 +125,7 @@ def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
         "seconds": round(worked.seconds, 3),
         "drawing": round(worked.setup_seconds, 3),
         "unknown": worked.unknown,
-        "laws": [_invariant_json(stage, worked, judged) for judged in worked.laws.values()],
+        "laws": [_invariant_json(stage, worked, judged) for judged in worked.invariants.values()],
     }
 
 
@@ -134,7 +136,7 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
     if verdict == "proved" and unknown is not None:
         verdict = "unknown"
     return {
-        "law": judged.law,
+        "law": judged.invariant,
         "clause": judged.clause,
         "verdict": verdict,
         "paths": judged.paths,
@@ -142,13 +144,13 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
         "unknown": unknown if verdict == "unknown" else None,
         "refuted": None
         if judged.refuted is None
-        else counterexample_json(stage, judged.refuted, judged.law),
+        else counterexample_json(stage, judged.refuted, judged.invariant),
     }
 
 
-def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str) -> Plain:
-    """Replay the step that refutes the invariant `law`, and describe it and its states as JSON."""
-    taken = replay_refuted(stage, refuted, law)
+def counterexample_json(stage: Obligation, refuted: StepCounterexample, invariant: str) -> Plain:
+    """Replay the step that refutes `invariant`, and describe it and its states as JSON."""
+    taken = replay_refuted(stage, refuted, invariant)
     with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
         before, after = brief_state(taken.before), brief_state(taken.after)
         excluded_by = violated_invariants(taken.before)
@@ -167,12 +169,12 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, law: str
     }
 
 
-def brief_state(parts: Parts) -> dict[str, object]:
+def brief_state(variables: Parts) -> dict[str, object]:
     """Return a short form of a proof state for display, by variable name."""
     told: dict[str, object] = {
-        name: value.words() for name, value in parts.items() if isinstance(value, LazyText)
+        name: value.words() for name, value in variables.items() if isinstance(value, LazyText)
     }
-    known = {name: _brief_copies(value) for name, value in parts.items() if name != "faults"}
+    known = {name: _brief_copies(value) for name, value in variables.items() if name != "faults"}
     return told or dict(format_one_range(known))
 
 
@@ -385,7 +387,7 @@ class Proofs:
         self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
-            about = asked.segments, asked.laws, asked.without, asked.repairs, asked.replicas
+            about = asked.segments, asked.invariants, asked.without, asked.repairs, asked.replicas
             edits = repr(edited_probes())
             root = (run_obligation, rules, *about, edits)
             self._verdicts = VerdictCache(root, runner=__name__, hash_seed=HASH_SEED)
@@ -410,7 +412,9 @@ class Proofs:
             return self._run(name), self._reason
         self._verdicts.clear_memos()
         result = self._run(name)
-        laws: Any = result["laws"]
-        if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in laws):
+        invariants: Any = result["laws"]
+        if result["unknown"] is not None or any(
+            invariant["verdict"] == "unknown" for invariant in invariants
+        ):
             return result, self._verdicts.why_uncacheable()
         return result, self._verdicts.write(self._verdicts.key(name), result)

@@ -98,27 +98,27 @@ def transitions(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
     seen: set[Hashable] = {state_key(initial)}
     waiting = deque([initial])
     while waiting:
-        parts = waiting.popleft()
-        for rule, after in successors(model, parts):
-            yield rule, parts, after
+        variables = waiting.popleft()
+        for rule, after in successors(model, variables):
+            yield rule, variables, after
             if len(seen) < most and state_key(after) not in seen:
                 seen.add(state_key(after))
                 waiting.append(after)
 
 
-def successors(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]]:
+def successors(model: Model, variables: Parts) -> list[tuple[str, dict[str, Hashable]]]:
     """Return every successor of a state, each with the name of the rule that leads to it."""
     found = []
     for step in model.steps:
-        for outcome in step.rule(*(parts[name] for name in step.reads)):
-            after = {**parts, **dict(zip(step.writes, outcome.values, strict=True))}
+        for outcome in step.rule(*(variables[name] for name in step.reads)):
+            after = {**variables, **dict(zip(step.writes, outcome.values, strict=True))}
             found.append((step.rule_name, after))
     return found
 
 
-def state_key(parts: Parts) -> Hashable:
+def state_key(variables: Parts) -> Hashable:
     """Return a hashable key that identifies a state."""
-    return tuple(parts[name] for name in sorted(parts))
+    return tuple(variables[name] for name in sorted(variables))
 
 
 def view_label(view: View) -> str:
@@ -129,24 +129,24 @@ def view_label(view: View) -> str:
     return UNLISTED
 
 
-def plane_label(parts: Parts) -> str:
+def plane_label(variables: Parts) -> str:
     """Return a label that says how the control plane lists the topic's first segment."""
-    return next(view_label(value) for value in parts.values() if isinstance(value, View))
+    return next(view_label(value) for value in variables.values() if isinstance(value, View))
 
 
-def first_segment_logs(parts: Parts) -> list[Log]:
+def first_segment_logs(variables: Parts) -> list[Log]:
     """Return the stored copies of the first segment.
 
     If the model distinguishes the primary from the followers, return only the primary's.
     """
-    held = [parts[name] for name in sorted(parts) if name == "s0" or name.endswith(".s0")]
+    held = [variables[name] for name in sorted(variables) if name == "s0" or name.endswith(".s0")]
     logs = [each.primary if isinstance(each, Copies) else each for each in held]
     return [each for each in logs if isinstance(each, Log)]
 
 
-def segment_label(parts: Parts) -> str:
+def segment_label(variables: Parts) -> str:
     """Label a state by how the first segment is listed, and by whether its log is fenced."""
-    state, logs = plane_label(parts), first_segment_logs(parts)
+    state, logs = plane_label(variables), first_segment_logs(variables)
     if not logs:
         return f"{state}\nno log"
     if state == UNLISTED:
@@ -154,28 +154,28 @@ def segment_label(parts: Parts) -> str:
     return f"{state}\nlog {'fenced' if any(log.fenced for log in logs) else 'open'}"
 
 
-def refreshing_frontend(parts: Parts) -> Frontend:
+def refreshing_frontend(variables: Parts) -> Frontend:
     """Return the frontend that refreshes its view, or the first frontend if none does."""
-    readers = [name.removesuffix(".read") for name in sorted(parts) if name.endswith(".read")]
-    names = [*readers, *sorted(parts)]
-    return next(v for name in names if isinstance(v := parts.get(name), Frontend))
+    readers = [name.removesuffix(".read") for name in sorted(variables) if name.endswith(".read")]
+    names = [*readers, *sorted(variables)]
+    return next(v for name in names if isinstance(v := variables.get(name), Frontend))
 
 
-def roll_label(parts: Parts) -> str:
+def roll_label(variables: Parts) -> str:
     """Label a state by how far the roll of the first segment has progressed."""
-    front = refreshing_frontend(parts)
+    front = refreshing_frontend(variables)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
     awaits = "awaited" if fencing is not None and fencing.segment_id == FIRST else "not awaited"
-    return f"roll {owes}\nfence {awaits}\nsegment {plane_label(parts)}"
+    return f"roll {owes}\nfence {awaits}\nsegment {plane_label(variables)}"
 
 
-def refresh_label(parts: Parts) -> str:
+def refresh_label(variables: Parts) -> str:
     """Label a state by how a frontend's view and the control plane list the first segment."""
-    front = refreshing_frontend(parts)
+    front = refreshing_frontend(variables)
     head = front.heads.get(FIRST.range_id)
     cached = "cached as active" if head is not None and head.id == FIRST else "not cached"
-    return f"view: {view_label(front.view)}\n{cached}\ncontrol plane: {plane_label(parts)}"
+    return f"view: {view_label(front.view)}\n{cached}\ncontrol plane: {plane_label(variables)}"
 
 
 FONT = "Courier"
@@ -223,7 +223,7 @@ def drawings() -> Iterator[GraphDrawing]:
 def scope_model(name: str) -> Model:
     """Build the model of the named scope."""
     scope = scope_named(name)
-    assert scope is not None, f"pictures are taken in the world called {name}"
+    assert scope is not None, f"pictures are taken in the scope called {name}"
     return scope.build()
 
 

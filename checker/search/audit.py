@@ -9,9 +9,9 @@ values, and later in another order. For example, a rule that takes the first ele
 another result for a copy whose sets iterate backward. The audit also inspects what the functions
 can reach besides their arguments. It is a test on a sample, and so can miss an impure function.
 
-A *part* is a state variable, and a *law* is an invariant. A *rule* is the function of a step, and
-returns the step's outcomes. A *guard* is a cheap test that lets a search skip a rule. `who` is the
-description of the function that an error blames, such as `step f1 plans`.
+A *rule* is the function of a step, and returns the step's outcomes. A *guard* is a cheap test that
+lets a search skip a rule. `who` is the description of the function that an error blames, such as
+`step f1 plans`.
 """
 
 import dis
@@ -71,22 +71,22 @@ class UndeclaredReadError(Exception):
 class DeclaredVariables(Mapping[str, Hashable]):
     """The state variables that a step declares. Accessing others raises UndeclaredReadError."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._parts = dict(parts)
+    def __init__(self, variables: Parts) -> None:
+        self._variables = dict(variables)
 
     def __getitem__(self, name: str) -> Hashable:
-        if name not in self._parts:
+        if name not in self._variables:
             raise UndeclaredReadError(name)
-        return self._parts[name]
+        return self._variables[name]
 
     def __contains__(self, name: object) -> bool:
-        return name in self._parts
+        return name in self._variables
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._parts)
+        return iter(self._variables)
 
     def __len__(self) -> int:
-        return len(self._parts)
+        return len(self._variables)
 
 
 Answer = Sequence[Outcome] | bool
@@ -129,7 +129,7 @@ class CallAuditor:
         """Call the rule or predicate `ask` on `arguments`, and return its result; None on error.
 
         The call is repeated on copies, to check that it changes no argument and gives the same
-        result. `names` are the state parts that the arguments come from. Results are cached by
+        result. `names` are the state variables that the arguments come from. Results are cached by
         `who` and `key`.
         """
         call_key = who, key
@@ -161,8 +161,8 @@ class CallAuditor:
             return ask(*arguments)
         except ModelError as error:
             if isinstance(error.__cause__, UndeclaredReadError):
-                part = error.__cause__
-                self._errors.add("undeclared read", who, f"{who} reads {part}, undeclared")
+                variable = error.__cause__
+                self._errors.add("undeclared read", who, f"{who} reads {variable}, undeclared")
             else:
                 # An error has a cause if the function raised, and none if its result was refused.
                 kind: Kind = "wrong shape" if error.__cause__ is None else "fails"
@@ -389,13 +389,18 @@ def _labelled_functions(model: Model) -> Iterator[tuple[str, object]]:
     for step in model.steps:
         if step.guard is not None:
             yield f"the guard of step {step.name}", step.guard.holds
-    yield from ((f"the step invariant {law.name}", law.holds) for law in model.step_laws)
+    yield from (
+        (f"the step invariant {invariant.name}", invariant.holds) for invariant in model.step_laws
+    )
     yield from ((who, function) for who, function, _ in _predicates(model))
 
 
 def _predicates(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[str]]]:
     """Yield (description, function, variables read) for each predicate on a model's states."""
-    yield from ((f"the invariant {law.name}", law.holds, law.reads) for law in model.laws)
+    yield from (
+        (f"the invariant {invariant.name}", invariant.holds, invariant.reads)
+        for invariant in model.laws
+    )
     yield from ((f"the goal {goal.name}", goal.reached, goal.reads) for goal in model.goals)
     yield from ((f"the limit of {each.bound}", each.is_hit, each.reads) for each in model.limits)
     for goal in model.progress:
@@ -421,8 +426,15 @@ class _AuditWalk:
             (who, _checked_predicate(who, function), reads)
             for who, function, reads in _predicates(model)
         ]
-        self._step_laws = [
-            (step, [law for law in model.step_laws if tables.applies_to_step(law, step)])
+        self._step_invariants = [
+            (
+                step,
+                [
+                    invariant
+                    for invariant in model.step_laws
+                    if tables.applies_to_step(invariant, step)
+                ],
+            )
             for step in model.steps
         ]
         """Each step, paired with the step invariants that apply to it."""
@@ -451,18 +463,20 @@ class _AuditWalk:
 
         `id_by_variable` is the state: the id of each variable's value, in the model's order.
         """
-        for step, laws in self._step_laws:
+        for step, invariants in self._step_invariants:
             read_ids = tuple(id_by_variable[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read_ids))
             if outcomes is None:
                 outcomes = self._outcomes[step.name, read_ids] = self._check_step(
-                    step, laws, read_ids
+                    step, invariants, read_ids
                 )
             for written in outcomes:
                 successor = id_by_variable | dict(zip(step.writes, written, strict=True))
                 yield tuple(successor.values())
 
-    def _check_step(self, step: Step, laws: list[StepLaw], read_ids: Numbers) -> list[Numbers]:
+    def _check_step(
+        self, step: Step, invariants: list[StepLaw], read_ids: Numbers
+    ) -> list[Numbers]:
         """Check a step's outcomes and invariants; return the value ids that each outcome writes."""
         who, values = f"step {step.name}", self._values_of(step.reads, read_ids)
         answer = self.questions.evaluate(
@@ -483,10 +497,12 @@ class _AuditWalk:
             written.append(written_ids)
             # A step invariant takes the values that the step read, and then those that it wrote.
             names, arguments = (*step.reads, *step.writes), (*values, *outcome.values)
-            for law in laws:
-                law_who = f"the step invariant {law.name}, asked of {step.name},"
-                ask = _step_invariant_caller(law, step)
-                self.questions.evaluate(law_who, (*read_ids, *written_ids), ask, names, arguments)
+            for invariant in invariants:
+                invariant_who = f"the step invariant {invariant.name}, asked of {step.name},"
+                ask = _step_invariant_caller(invariant, step)
+                self.questions.evaluate(
+                    invariant_who, (*read_ids, *written_ids), ask, names, arguments
+                )
         return written
 
     def _check_guard(
@@ -495,7 +511,7 @@ class _AuditWalk:
         """Record an error if a guard disables a step although its rule has outcomes."""
         who, read_ids = (
             f"the guard of step {step.name}",
-            tuple(id_by_variable[part] for part in guard.reads),
+            tuple(id_by_variable[variable] for variable in guard.reads),
         )
         values = self._values_of(guard.reads, read_ids)
         result = self.questions.evaluate(
@@ -518,34 +534,37 @@ class _AuditWalk:
         ]
         return tuple(cast("list[int]", numbers)) if None not in numbers else None
 
-    def _try_value_id(self, who: str, part: str, value: Hashable) -> int | None:
+    def _try_value_id(self, who: str, variable: str, value: Hashable) -> int | None:
         """Return a value's id; if computing it raises, record a complaint and return None."""
-        asked = f"{who}: the value of {part}"
+        asked = f"{who}: the value of {variable}"
         try:
             return cast(
-                "int | None", contract.call_model_function(asked, self._value_id, who, part, value)
+                "int | None",
+                contract.call_model_function(asked, self._value_id, who, variable, value),
             )
         except ModelError as error:
             self._errors.add("fails", who, str(error))
             return None
 
-    def _value_id(self, who: str, part: str, value: Hashable) -> int | None:
+    def _value_id(self, who: str, variable: str, value: Hashable) -> int | None:
         """Return the id of a state variable's value, or None if the value is unhashable.
 
         Records an error if the value is mutable, or equals an earlier value of another type.
         """
         why = contract.why_mutable(value)
         if why is not None:
-            self._errors.add("not constant", who, f"{who}: the value of {part}: {why}")
+            self._errors.add("not constant", who, f"{who}: the value of {variable}: {why}")
         if not _is_hashable(value):
             return None
-        values = self._values[part]
-        number = self._numbers.setdefault((part, value), len(values))
+        values = self._values[variable]
+        number = self._numbers.setdefault((variable, value), len(values))
         if number == len(values):
             values.append(value)
         elif contract.nested_types(values[number]) != contract.nested_types(value):
             # For example, True equals 1. The search would treat them as one value.
-            text = f"{who}: {part} takes {value!r}, equal to a value of another kind it has taken"
+            text = (
+                f"{who}: {variable} takes {value!r}, equal to a value of another kind it has taken"
+            )
             self._errors.add("two kinds of equal", who, text)
         return number
 
@@ -573,7 +592,7 @@ def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:
     return ask
 
 
-def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
+def _step_invariant_caller(invariant: StepLaw, step: Step) -> Ask:
     """Return a step invariant as a function of the values read and then those written."""
 
     def ask(*values: Hashable) -> bool:
@@ -582,7 +601,7 @@ def _step_invariant_caller(law: StepLaw, step: Step) -> Ask:
         before = dict(zip(step.reads, values, strict=False))
         after = before | dict(zip(step.writes, values[len(before) :], strict=True))
         return tables.step_invariant_holds(
-            law, step, DeclaredVariables(before), DeclaredVariables(after)
+            invariant, step, DeclaredVariables(before), DeclaredVariables(after)
         )
 
     return ask

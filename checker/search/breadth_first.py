@@ -9,10 +9,9 @@ For example, with `layers` = [0, 1, 4], row 0 is the initial state, rows 1 to 3 
 from it, and the rows from 4 on are two steps away. The invariants are checked on a whole layer
 before it is expanded, so the first violation has a shortest counterexample.
 
-The code calls an invariant a *law*. A state invariant is checked on each state, by the `Evaluation`
-in `judges`. A step invariant is checked on a step's outcomes when `Tables` runs the step's rule,
-and a violation of it is a *breach*. A *move* is the index of a step and the index of one of its
-outcomes.
+A state invariant is checked on each state, by the `Evaluation` in `evaluation`. A step invariant is
+checked on a step's outcomes when `Tables` runs the step's rule. A *move* is the index of a step and
+the index of one of its outcomes.
 """
 
 from array import array
@@ -41,10 +40,10 @@ class Search:
     is_reduced = False
     """Whether the search stores only one representative of several equivalent states."""
 
-    def __init__(self, model: Model, limits: Limits, judges: Evaluation | None = None) -> None:
+    def __init__(self, model: Model, limits: Limits, evaluation: Evaluation | None = None) -> None:
         self.limits = limits
-        self.judges = judges or Evaluation(Tables(model))
-        self.tables = self.judges.tables
+        self.evaluation = evaluation or Evaluation(Tables(model))
+        self.tables = self.evaluation.tables
         self.rows: list[Row] = [self.tables.initial]
         self.seen = {self.tables.initial}
         self.parents = array("q", [-1])
@@ -52,7 +51,7 @@ class Search:
         self.transitions = 0
         self.layers = [0]
         """For each depth, the index in `rows` of the first state at that depth."""
-        self.breach: tuple[int, StepViolation] | None = None
+        self.violation: tuple[int, StepViolation] | None = None
         """The first violation of a step invariant, with the index of the state in which the step
         began.
         """
@@ -98,7 +97,9 @@ class Search:
 
     def check_last_layer(self) -> bool:
         """Check the invariants on the deepest states, and return whether any has failed so far."""
-        return self.judges.check_states(self.rows, self.layers[-1]) or self.breach is not None
+        return (
+            self.evaluation.check_states(self.rows, self.layers[-1]) or self.violation is not None
+        )
 
     @property
     def depth(self) -> int:
@@ -130,11 +131,11 @@ class Search:
         """Return each step's outcomes in a state, and record any violated step invariant.
 
         `inherited` has the steps' outcomes in the state's parent, and `origin` is the step from
-        there. A rule that runs here appends its violations to `tables.breaches`.
+        there. A rule that runs here appends its violations to `tables.violations`.
         """
         entries = self.successors.outcomes_in(self.rows[state_index], inherited, origin)
-        if self.breach is None and self.tables.breaches:
-            self.breach = state_index, self.tables.breaches[0]
+        if self.violation is None and self.tables.violations:
+            self.violation = state_index, self.tables.violations[0]
         return entries
 
     def _expand(self, state_index: int, inherited: Entries, origin: int) -> None:
@@ -180,20 +181,25 @@ class Search:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         model = self.tables.model
         # The first state that violates a state invariant, and the index of that invariant.
-        bad_state, law_index = min(
-            ((state_index, law) for law, state_index in self.judges.violations.items()),
+        bad_state, invariant_index = min(
+            (
+                (state_index, invariant)
+                for invariant, state_index in self.evaluation.violations.items()
+            ),
             default=(None, 0),
         )
-        if self.breach is not None:
-            source, breach = self.breach
-            move = breach.step, breach.outcome
+        if self.violation is not None:
+            source, violation = self.violation
+            move = violation.step, violation.outcome
             # If both kinds of invariant are violated, report the one that the search met first.
             if bad_state is None or (source, move) <= self._incoming_move(bad_state):
-                law = model.step_laws[breach.law]
-                return trace_through(self.tables, self.path_to(source), law, move)
+                invariant = model.step_laws[violation.invariant]
+                return trace_through(self.tables, self.path_to(source), invariant, move)
         if bad_state is None:
             return None
-        return trace_through(self.tables, self.path_to(bad_state), model.laws[law_index], None)
+        return trace_through(
+            self.tables, self.path_to(bad_state), model.laws[invariant_index], None
+        )
 
     def _incoming_move(self, state_index: int) -> tuple[int, tuple[int, int]]:
         """Return a state's parent, and the first (step, outcome) that leads from there to it."""
@@ -204,7 +210,7 @@ class Search:
         """Run the final checks of this search, and return its report."""
         report = finish_and_report(
             self.tables,
-            self.judges,
+            self.evaluation,
             SearchSize(len(self.rows), self.transitions, self.depth, self.layers),
             engine=self.engine,
             limits=self.limits,

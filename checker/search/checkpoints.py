@@ -9,7 +9,7 @@ It is replaced atomically, so that the checkpoint is consistent at any moment.
 
 Only the compiled search writes checkpoints. It gives each value of a state variable an integer id,
 and packs a state's ids into 64-bit words of 8 bytes, as its `BitLayout` says. Its visited set has
-two halves (*partitions*), each with a file of its own. The code calls an invariant a *law*.
+two halves (*partitions*), each with a file of its own.
 """
 
 import hashlib
@@ -52,8 +52,14 @@ def rules_hash(model: Model) -> str:
         f" {step.guard and step.guard.reads} {hashed(step.guard and step.guard.holds)}"
         for step in model.steps
     ]
-    lines += [f"law {law.name} {law.reads} {hashed(law.holds)}" for law in model.laws]
-    lines += [f"step invariant {law.name} {hashed(law.holds)}" for law in model.step_laws]
+    lines += [
+        f"law {invariant.name} {invariant.reads} {hashed(invariant.holds)}"
+        for invariant in model.laws
+    ]
+    lines += [
+        f"step invariant {invariant.name} {hashed(invariant.holds)}"
+        for invariant in model.step_laws
+    ]
     lines += [f"goal {goal.name} {goal.reads} {hashed(goal.reached)}" for goal in model.goals]
     lines += [f"limit {each.bound} {each.reads} {hashed(each.is_hit)}" for each in model.limits]
     lines += [

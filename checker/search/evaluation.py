@@ -1,19 +1,19 @@
 """Evaluates invariants, goals and limits, once for each combination of the values they read.
 
-An invariant (in the code, a *law*) must hold in every state. A goal must hold in some state, which
-shows that the search reaches the situations that matter. A limit detects that a size bound of the
-model has blocked a step. All three are predicates on a few state variables (*parts*).
+An invariant must hold in every state. A goal must hold in some state, which shows that the search
+reaches the situations that matter. A limit detects that a size bound of the model has blocked a
+step. All three are predicates on a few state variables.
 
 A state is a tuple of value ids (a *row*). For example, an invariant reads only the first variable,
 and a layer has the rows (0, 0), (0, 1) and (1, 1). The invariant is then evaluated on 0 and 1, and
 on neither of them in a later layer.
 
 `Tables` translates value ids back to values, and calls the model's functions. It also checks the
-step invariants, whose violations it lists in `breaches`. A *place* is an index in one of the
+step invariants, whose violations it lists in `violations`. A *place* is an index in one of the
 model's lists, such as its invariants. A `Key` is a tuple of value ids, or a single id on its own.
 
 The second half of the module builds a search's report. There, `whole` means that the search has
-visited every reachable state, and `judges` is the search's `Evaluation`. A *progress goal* is a
+visited every reachable state, and `evaluation` is the search's `Evaluation`. A *progress goal* is a
 liveness property, which can be checked only after a whole search.
 """
 
@@ -28,7 +28,7 @@ from malachi_model.checker.search.report import (
     Felt,
     GoalReport,
     GoalResult,
-    LawReport,
+    InvariantReport,
     Limits,
     Report,
     Trace,
@@ -58,7 +58,7 @@ layers are not counted.
 class Property:
     """An invariant, goal or limit as a predicate, with the values on which it was evaluated."""
 
-    parts: tuple[int, ...]
+    variables: tuple[int, ...]
     """The indices of the state variables that the predicate reads."""
     ask: Callable[[Row], bool]
     """Evaluates the predicate on the ids of the values that it reads."""
@@ -72,7 +72,7 @@ class Property:
     """Extracts from a state the ids of the values that the predicate reads."""
 
     def __post_init__(self) -> None:
-        self.getter = key_getter(self.parts)
+        self.getter = key_getter(self.variables)
 
     def evaluate_new(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
         """Evaluate the predicate on the states in `layer`, skipping inputs that it already saw.
@@ -83,7 +83,8 @@ class Property:
         self.asked |= fresh
         self.kinds += len(fresh)
         return [
-            (ids, self.ask(ids)) for ids in sorted(ids_of(key, len(self.parts)) for key in fresh)
+            (ids, self.ask(ids))
+            for ids in sorted(ids_of(key, len(self.variables)) for key in fresh)
         ]
 
     def count_satisfying(self, layer: Sequence[Row]) -> int:
@@ -93,15 +94,19 @@ class Property:
 
     def inputs_in(self, row: Row) -> Row:
         """Return the predicate's inputs in a state: the value ids of the variables it reads."""
-        return ids_of(self.getter(row), len(self.parts))
+        return ids_of(self.getter(row), len(self.variables))
 
 
-def _split_per_variable(law: Law) -> list[Law]:
+def _split_per_variable(invariant: Law) -> list[Law]:
     """Split an invariant that applies to each of its variables separately into one per variable.
 
     Any other invariant is returned as a list of one.
     """
-    return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
+    return (
+        [replace(invariant, reads=(variable,)) for variable in invariant.reads]
+        if invariant.is_of_each
+        else [invariant]
+    )
 
 
 class Evaluation:
@@ -120,14 +125,14 @@ class Evaluation:
 
         The limits are numbered after the goals.
         """
-        split_laws = [
-            (place, split_law)
-            for place, law in enumerate(model.laws)
-            for split_law in _split_per_variable(law)
+        split_invariants = [
+            (place, split_invariant)
+            for place, invariant in enumerate(model.laws)
+            for split_invariant in _split_per_variable(invariant)
         ]
-        self.laws = [
-            Property(tables.positions_of(law.reads), partial(tables.check_state, law))
-            for _, law in split_laws
+        self.invariants = [
+            Property(tables.positions_of(invariant.reads), partial(tables.check_state, invariant))
+            for _, invariant in split_invariants
         ]
         """The predicates of the state invariants. One invariant may have several."""
         self.goals = [
@@ -139,8 +144,8 @@ class Evaluation:
             for limit in model.limits
         ]
         """The predicates of the goals, followed by those of the limits."""
-        self.law_places = [place for place, _ in split_laws]
-        """For each predicate in `laws`, the index of the model's invariant that it checks."""
+        self.invariant_places = [place for place, _ in split_invariants]
+        """For each predicate in `invariants`, the index of the model's invariant that it checks."""
         self.goal_places = list(range(len(self.goals)))
         """For each predicate in `goals`, which of the model's goals or limits it evaluates.
 
@@ -203,10 +208,10 @@ class Evaluation:
         """Return how many states reach a goal (None if not counted), and whether that is exact."""
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
-    def case_count(self, law: int) -> int | None:
+    def case_count(self, invariant: int) -> int | None:
         """Return on how many combinations of values an invariant was evaluated; None if unknown."""
-        pairs = zip(self.law_places, self.laws, strict=True)
-        combinations = sum(predicate.kinds for place, predicate in pairs if place == law)
+        pairs = zip(self.invariant_places, self.invariants, strict=True)
+        combinations = sum(predicate.kinds for place, predicate in pairs if place == invariant)
         return combinations if self.counts_states else None
 
     def is_bound_hit(self, bound: str) -> bool:
@@ -229,16 +234,16 @@ class Evaluation:
 
         `start` is the index of the layer's first state among all states of the search.
         """
-        for law_index, law in zip(self.law_places, self.laws, strict=True):
-            violating_inputs = {ids for ids, holds in law.evaluate_new(layer) if not holds}
+        for invariant_index, invariant in zip(self.invariant_places, self.invariants, strict=True):
+            violating_inputs = {ids for ids, holds in invariant.evaluate_new(layer) if not holds}
             if violating_inputs:
                 first = next(
                     index
                     for index, row in enumerate(layer)
-                    if law.inputs_in(row) in violating_inputs
+                    if invariant.inputs_in(row) in violating_inputs
                 )
-                self.violations[law_index] = min(
-                    start + first, self.violations.get(law_index, start + first)
+                self.violations[invariant_index] = min(
+                    start + first, self.violations.get(invariant_index, start + first)
                 )
 
     def _check_goals_and_limits(self, layer: Sequence[Row]) -> None:
@@ -276,7 +281,7 @@ class SearchSize:
 
 def finish_and_report(
     tables: Tables,
-    judges: Evaluation,
+    evaluation: Evaluation,
     tally: SearchSize,
     *,
     engine: str,
@@ -308,15 +313,15 @@ def finish_and_report(
         depth=tally.depth,
         seconds=limits.seconds(),
         laws=(
-            *_invariant_reports(tables, judges, whole=whole),
-            *(each.law for each in goal_results),
+            *_invariant_reports(tables, evaluation, whole=whole),
+            *(each.invariant for each in goal_results),
             # The progress goals are checked in order, so those without a result are the last ones.
             *_unfinished_progress_reports(model)[len(goal_results) :],
         ),
-        goals=tuple(_goal_reports(model, judges)),
+        goals=tuple(_goal_reports(model, evaluation)),
         dead_rules=tables.dead_rules() if whole else (),
         woken_rules=tables.unexpected_rules(),
-        bounds=_bound_reports(model, judges, whole=whole),
+        bounds=_bound_reports(model, evaluation, whole=whole),
         rule_calls=tables.rule_calls,
         engine=engine,
         stopped_by=stopped_by,
@@ -327,18 +332,18 @@ def finish_and_report(
     return with_verdict(report)
 
 
-def _goal_reports(model: Model, judges: Evaluation) -> Iterator[GoalReport]:
+def _goal_reports(model: Model, evaluation: Evaluation) -> Iterator[GoalReport]:
     """Yield each goal, and each bound that some state has to hit, with whether it was reached."""
     for place, goal in enumerate(model.goals):
-        yield GoalReport(goal.name, place in judges.reached, *judges.goal_count(place))
+        yield GoalReport(goal.name, place in evaluation.reached, *evaluation.goal_count(place))
     for bound, name in model.needed_bounds.items():
-        yield GoalReport(name, judges.is_bound_hit(bound))
+        yield GoalReport(name, evaluation.is_bound_hit(bound))
 
 
-def _unfinished_progress_reports(model: Model) -> tuple[LawReport, ...]:
+def _unfinished_progress_reports(model: Model) -> tuple[InvariantReport, ...]:
     """Return a report with the verdict `unfinished` for each progress goal of a model."""
     return tuple(
-        LawReport(name, goal.clause, goal.sentence, "unfinished")
+        InvariantReport(name, goal.clause, goal.sentence, "unfinished")
         for name, goal in progress_goals(model)
     )
 
@@ -366,7 +371,7 @@ def with_verdict(report: Report) -> Report:
     return replace(report, verdict="broken") if report.failures else report
 
 
-def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[BoundReport, ...]:
+def _bound_reports(model: Model, evaluation: Evaluation, *, whole: bool) -> tuple[BoundReport, ...]:
     """Return for each bound of the model whether the search ran into it."""
     limited = {limit.bound for limit in model.limits}
 
@@ -374,53 +379,65 @@ def _bound_reports(model: Model, judges: Evaluation, *, whole: bool) -> tuple[Bo
         """Say whether a bound was hit. One that no limit detects is built into the model."""
         if bound not in limited:
             return "always"
-        if judges.is_bound_hit(bound):
+        if evaluation.is_bound_hit(bound):
             return "hit"
         return "not hit" if whole else "unknown"
 
     return tuple(BoundReport(name, text, hit_status(name)) for name, text in model.bounds.items())
 
 
-def _invariant_reports(tables: Tables, judges: Evaluation, *, whole: bool) -> tuple[LawReport, ...]:
+def _invariant_reports(
+    tables: Tables, evaluation: Evaluation, *, whole: bool
+) -> tuple[InvariantReport, ...]:
     """Return a report for each state and step invariant, with its verdict and statistics."""
     model = tables.model
-    broken_steps = {breach.law for breach in tables.breaches}
-    laws = [
+    broken_steps = {violation.invariant for violation in tables.violations}
+    invariants = [
         _invariant_report(
-            law, judges.case_count(place), broken=place in judges.violations, whole=whole
+            invariant,
+            evaluation.case_count(place),
+            broken=place in evaluation.violations,
+            whole=whole,
         )
-        for place, law in enumerate(model.laws)
+        for place, invariant in enumerate(model.laws)
     ]
-    laws += [
-        _invariant_report(law, tables.check_count[place], broken=place in broken_steps, whole=whole)
-        for place, law in enumerate(model.step_laws)
+    invariants += [
+        _invariant_report(
+            invariant, tables.check_count[place], broken=place in broken_steps, whole=whole
+        )
+        for place, invariant in enumerate(model.step_laws)
     ]
     # Add to each report the names of the known violations that the invariant had to tolerate.
     occurred = sorted(tables.occurred)
-    laws = [
-        replace(law, but_for=tuple(name for law_name, name in occurred if law_name == law.name))
-        for law in laws
+    invariants = [
+        replace(
+            invariant,
+            but_for=tuple(
+                name for invariant_name, name in occurred if invariant_name == invariant.name
+            ),
+        )
+        for invariant in invariants
     ]
-    if not judges.counts_states or judges.violations or tables.breaches:
+    if not evaluation.counts_states or evaluation.violations or tables.violations:
         # Leave out how often the preconditions were met. Symmetry reduction and the rebuilding of a
         # trace both evaluate invariants again, which distorts those counts.
-        return tuple(laws)
+        return tuple(invariants)
     # Add how often each precondition was met. Counting stops at MOST_MET, so a count that has
     # reached it is only a lower bound.
     return tuple(
-        law
-        if (met := tables.met.get(law.name)) is None
-        else replace(law, met=met, is_all=met < MOST_MET)
-        for law in laws
+        invariant
+        if (met := tables.met.get(invariant.name)) is None
+        else replace(invariant, met=met, is_all=met < MOST_MET)
+        for invariant in invariants
     )
 
 
 def _invariant_report(
-    law: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
-) -> LawReport:
+    invariant: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
+) -> InvariantReport:
     """Return the report for one invariant. It holds only if the search saw every state.
 
     `cases` is the number of distinct inputs on which it was evaluated, or None if that is unknown.
     """
     verdict: Verdict = "broken" if broken else "holds" if whole else "unfinished"
-    return LawReport(law.name, law.clause, law.sentence, verdict, cases)
+    return InvariantReport(invariant.name, invariant.clause, invariant.sentence, verdict, cases)

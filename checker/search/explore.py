@@ -266,7 +266,7 @@ def _run_compiled(
         layer_starts = [sum(starts_in_halves) for starts_in_halves in run.bounds]
         report = finish_and_report(
             run.tables,
-            run.judges,
+            run.evaluation,
             SearchSize(run.states, run.transitions, run.depth, layer_starts),
             engine=run.engine,
             limits=run.limits,

@@ -1,6 +1,6 @@
 """Exports a model's state graph, or a part of it, in the DOT, GraphML and JSON formats.
 
-A whole graph is too large to read, so it can be projected onto a few state variables (*parts*).
+A whole graph is too large to read, so it can be projected onto a few state variables.
 Simply merging the states that look alike may invent paths. For example, if two states both show
 "open" but only one can go on to "sealed", the merged node suggests that both can. So the graph can
 instead be minimised by branching bisimulation, which merges states only if their futures look alike
@@ -200,9 +200,9 @@ class _EdgeLabels:
         tables, edge = self._recorded.tables, self._recorded.edge(number)
         # A row is a state, with the id of each variable's value. `tables.values` decodes the ids.
         row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
-        key = edge.step, tuple(row[part] for part in reads)
+        key = edge.step, tuple(row[variable] for variable in reads)
         if key not in self._labels:
-            arguments = [tables.values[part][row[part]] for part in reads]
+            arguments = [tables.values[variable][row[variable]] for variable in reads]
             outcomes = run_rule(tables.model.steps[edge.step], arguments)
             self._labels[key] = tuple(outcome.label for outcome in outcomes)
         return self._labels[key][edge.outcome]
@@ -235,18 +235,18 @@ def subgraph_around(graph: Graph, trace: Trace, radius: int) -> Graph:
     return _subgraph(graph, sorted(distance))
 
 
-def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False) -> Graph:
-    """Return the projection of a graph onto the state variables `parts`.
+def project_graph(graph: Graph, variables: Sequence[str], *, is_minimised: bool = False) -> Graph:
+    """Return the projection of a graph onto `variables`.
 
     States that agree on these variables become one node, and edges that do not change them are
     dropped. The result may have paths that no run takes. With `is_minimised`, states are merged
     only if their futures look the same too, so a run can take every path. Raises ModelError if the
     model has no such variable.
     """
-    for name in parts:
+    for name in variables:
         if any(name not in node.parts for node in graph.nodes):
             raise ModelError(f"{graph.name}: its states have no part named {name!r}")
-    seen = [tuple(node.parts[name] for name in parts) for node in graph.nodes]
+    seen = [tuple(node.parts[name] for name in variables) for node in graph.nodes]
     numbered_edges = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
     new_number = (
         equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
@@ -254,7 +254,7 @@ def project_graph(graph: Graph, parts: Sequence[str], *, is_minimised: bool = Fa
     nodes: dict[int, GraphNode] = {}
     for node, number, values in zip(graph.nodes, new_number, seen, strict=True):
         merged_node = nodes.get(
-            number, GraphNode(dict(zip(parts, values, strict=True)), node.depth, 0)
+            number, GraphNode(dict(zip(variables, values, strict=True)), node.depth, 0)
         )
         nodes[number] = replace(merged_node, states=merged_node.states + node.states)
     edges = dict.fromkeys(
@@ -275,9 +275,9 @@ def _number_distinct(seen: Iterable[Hashable]) -> list[int]:
     return [numbers.setdefault(each, len(numbers)) for each in seen]
 
 
-def _state_key(parts: Parts) -> Hashable:
+def _state_key(variables: Parts) -> Hashable:
     """Return a hashable form of a state's variables."""
-    return frozenset(parts.items())
+    return frozenset(variables.items())
 
 
 def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
@@ -294,7 +294,7 @@ def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
 if TYPE_CHECKING:
     import networkx as nx
 
-MOST_PARTS_SHOWN = 6
+MOST_VARIABLES_SHOWN = 6
 """The most state variables that a drawn node shows. With more, a tooltip shows them."""
 
 
@@ -325,7 +325,7 @@ def as_dot(graph: Graph) -> str:
     lines = [f"digraph {_quote_for_dot(graph.name)} {{", "  node [shape=box];"]
     for number, node in enumerate(graph.nodes):
         texts = [f"{name}: {text}" for name, text in _formatted_variables(node).items()]
-        fits = len(texts) <= MOST_PARTS_SHOWN
+        fits = len(texts) <= MOST_VARIABLES_SHOWN
         label = texts if fits else [str(number)]
         border = " peripheries=2" if node.depth == 0 else ""
         tooltip = "" if fits else f" tooltip={_quote_for_dot(*texts)}"

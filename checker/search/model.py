@@ -1,11 +1,11 @@
 """The types that describe a model to the search: state, steps, invariants and goals.
 
-A state consists of named variables, which the code calls *parts*. A *step* is a rule applied to
-concrete participants. It declares the parts that it reads and writes, is called with the values
-that it reads, and returns all possible outcomes. Values are immutable and hash by content; rules
-and invariants are pure functions.
+A state consists of named variables (`Parts`). A *step* is a rule applied to concrete participants.
+It declares the variables that it reads and writes, is called with the values that it reads, and
+returns all possible outcomes. Values are immutable and hash by content; rules and invariants are
+pure functions.
 
-The code calls an invariant a *law*. Its `sentence` states it in words for the reader of a report,
+A `Law` is an invariant. Its `sentence` states it in words for the reader of a report,
 and its `clause` is the id of the rule in the specification that it checks, such as `ROL-3`.
 """
 
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 Parts = Mapping[str, Hashable]
-"""The values of some or all state variables (parts), by name."""
+"""The values of some or all state variables, by name."""
 
 
 class Outcome(NamedTuple):

@@ -21,7 +21,7 @@ edges of state `s` have the numbers from `starts[s]` up to `starts[s + 1]`. For 
 has the state that it leads to, and `steps` and `outcomes` have the indices of its step and outcome.
 `require_time` raises OutOfTimeError once the time limit has passed.
 
-A `LawReport` (named `law`) is the result for one goal. Each counterexample is replayed with the
+An `InvariantReport` is the result for one goal. Each counterexample is replayed with the
 model's rules by a function `traces.confirm_...`, which raises if the replay disagrees.
 """
 
@@ -39,7 +39,7 @@ from malachi_model.checker.search.model import Accepting, Model, ProgressGoal
 from malachi_model.checker.search.report import (
     STUCK,
     GoalResult,
-    LawReport,
+    InvariantReport,
     Limits,
     OutOfTimeError,
     Trace,
@@ -399,9 +399,9 @@ def check_progress(
 def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) -> GoalResult:
     """Check one liveness goal, or dead ends; return the verdict with any counterexample."""
     # A counterexample contains this report. It is replaced below if none is found.
-    law = LawReport(name, goal.clause, goal.sentence, "broken")
+    invariant = InvariantReport(name, goal.clause, goal.sentence, "broken")
     if isinstance(goal, Accepting):
-        trace = _dead_end_trace(graph, goal, law)
+        trace = _dead_end_trace(graph, goal, invariant)
         met = None
     else:
         owed = _goal_required_flags(graph, goal)
@@ -409,13 +409,13 @@ def _check_goal(graph: StateGraph, name: str, goal: ProgressGoal | Accepting) ->
         state_count = len(graph.starts) - 1
         met = state_count if owed is None else sum(owed)
         find_trace = _unreachable_trace if goal.kind == "possible" else _lasso_trace
-        trace = find_trace(graph, goal, owed, law)
+        trace = find_trace(graph, goal, owed, invariant)
         # `but_for` lists the known bugs that excuse a failure of this goal.
         if trace is not None and goal.but_for:
             return _check_with_excuses(graph, name, goal)
     if trace is None:
-        law = LawReport(name, goal.clause, goal.sentence, "holds", met=met)
-    return GoalResult(law, trace)
+        invariant = InvariantReport(name, goal.clause, goal.sentence, "holds", met=met)
+    return GoalResult(invariant, trace)
 
 
 def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> GoalResult:
@@ -435,37 +435,39 @@ def _check_with_excuses(graph: StateGraph, name: str, goal: ProgressGoal) -> Goa
         return goal.reached(*values) or any(shows_bug(*values) for shows_bug in known_bugs.values())
 
     found = _check_goal(graph, name, replace(goal, reached=reached, but_for=()))
-    return replace(found, law=replace(found.law, but_for=tuple(known_bugs)))
+    return replace(found, invariant=replace(found.invariant, but_for=tuple(known_bugs)))
 
 
-def _dead_end_trace(graph: StateGraph, accepting: Accepting, law: LawReport) -> Trace | None:
+def _dead_end_trace(
+    graph: StateGraph, accepting: Accepting, invariant: InvariantReport
+) -> Trace | None:
     """Return a trace to a state that is not accepting and that no step leaves, or None."""
     accepted = graph.flags_where("the accepting states", accepting.accepts, accepting.reads)
     for state, may_rest in enumerate(accepted):
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
         if not may_rest and all(target == state for target in targets):
-            trace = _trace_of_edges(graph, graph.path_to(state), law, remark=STUCK)
+            trace = _trace_of_edges(graph, graph.path_to(state), invariant, remark=STUCK)
             traces.confirm_dead_end(graph.tables.model, trace, accepting)
             return trace
     return None
 
 
 def _unreachable_trace(
-    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
+    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, invariant: InvariantReport
 ) -> Trace | None:
     """Return a trace to a state that must be able to reach the goal but cannot, or None."""
     edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
     can_reach = edges.reach_flags(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can_reach):
         if not is_possible and (owed is None or owed[state]):
-            trace = _trace_of_edges(graph, graph.path_to(state), law, remark=LOST)
+            trace = _trace_of_edges(graph, graph.path_to(state), invariant, remark=LOST)
             traces.confirm_unreachable(graph.tables.model, trace, goal)
             return trace
     return None
 
 
 def _lasso_trace(
-    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, law: LawReport
+    graph: StateGraph, goal: ProgressGoal, owed: bytearray | None, invariant: InvariantReport
 ) -> Trace | None:
     """Return a trace of a fair run in which a required goal is never reached, or None."""
     avoiding = bytearray(not reached for reached in _goal_flags(graph, goal))
@@ -474,7 +476,7 @@ def _lasso_trace(
         return None
     path = [*lasso.stem, *lasso.cycle]
     remark = f"... and so on, from {len(lasso.stem) + 1} again." if lasso.cycle else RESTS
-    trace = _trace_of_edges(graph, path, law, loop=len(lasso.stem), remark=remark)
+    trace = _trace_of_edges(graph, path, invariant, loop=len(lasso.stem), remark=remark)
     traces.confirm_lasso(graph.tables.model, trace, goal)
     return trace
 
@@ -492,12 +494,17 @@ def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | N
 
 
 def _trace_of_edges(
-    graph: StateGraph, path: list[int], law: LawReport, *, loop: int | None = None, remark: str
+    graph: StateGraph,
+    path: list[int],
+    invariant: InvariantReport,
+    *,
+    loop: int | None = None,
+    remark: str,
 ) -> Trace:
-    """Turn a path of edge numbers from the initial state into a counterexample for `law`.
+    """Turn a path of edge numbers from the initial state into a counterexample for `invariant`.
 
     `loop` is the number of edges before the cycle, if the run has one. `remark` tells the reader
     what happens after the last step.
     """
     moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in path]
-    return traces.trace_of_moves(graph.tables.model, moves, law, loop=loop, remark=remark)
+    return traces.trace_of_moves(graph.tables.model, moves, invariant, loop=loop, remark=remark)

@@ -1,6 +1,6 @@
 """The report of a search, its progress updates, its limits and its errors.
 
-The code calls an invariant a *law*. Its `sentence` states it in words, and its `clause` is the id
+A `Law` is an invariant. Its `sentence` states it in words, and its `clause` is the id
 of the rule in the specification that it checks. A *progress goal* is a liveness property.
 """
 
@@ -38,7 +38,7 @@ def _shared(kind: type, *values: object) -> object:
 
 
 @dataclass(frozen=True, slots=True)
-class LawReport:
+class InvariantReport:
     """The result of a search for one invariant."""
 
     name: str
@@ -118,7 +118,7 @@ class Trace:
 
     initial: Parts
     moves: tuple[Move, ...]
-    law: LawReport
+    law: InvariantReport
     loop: int | None = None
     """The number of moves before the cycle; the remaining moves repeat for ever."""
     remark: str = ""
@@ -141,7 +141,7 @@ class Report:
     depth: int
     """The largest distance of any state from the initial state, in steps."""
     seconds: float
-    laws: tuple[LawReport, ...]
+    laws: tuple[InvariantReport, ...]
     goals: tuple[GoalReport, ...]
     dead_rules: tuple[str, ...]
     """The rules that never fired, although the model expects them to fire."""
@@ -179,8 +179,8 @@ class Report:
         """What has to follow the verdict `holds` if a part was only sampled, or not run."""
         if self.verdict != "holds":
             return ""
-        parts = {"only sampled": self.sampled, "not run": self.left_out}
-        return "".join(f"; {how}: {' and '.join(some)}" for how, some in parts.items() if some)
+        variables = {"only sampled": self.sampled, "not run": self.left_out}
+        return "".join(f"; {how}: {' and '.join(some)}" for how, some in variables.items() if some)
 
     @property
     def but_for(self) -> tuple[str, ...]:
@@ -188,14 +188,16 @@ class Report:
 
         These are violations that an invariant tolerates, because they come from a known bug.
         """
-        names = {name for law in self.laws for name in law.but_for}
+        names = {name for invariant in self.laws for name in invariant.but_for}
         return tuple(sorted(names, key=lambda name: (len(name), name)))
 
     @property
     def failures(self) -> tuple[str, ...]:
         """A sentence for each failure found. If invariants are broken, only those are listed."""
         sentences = [
-            f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"
+            f"{invariant.sentence} ({invariant.clause})"
+            for invariant in self.laws
+            if invariant.verdict == "broken"
         ]
         if self.verdict == "unfinished" or sentences:
             # The search ended early, so a goal or rule that it has not met may still be reachable.
@@ -335,7 +337,7 @@ class Limits:
 class GoalResult:
     """The result of checking one progress goal, or dead ends, with any counterexample."""
 
-    law: LawReport
+    invariant: InvariantReport
     trace: Trace | None
 
 

@@ -6,12 +6,12 @@ is shrunk to a short one. Walks are a sample, so finding no violation proves not
 
 A state is a *row*: a tuple with the id of each state variable's value. `entries` has, for each
 step, its index and its outcomes in that state, or None if it is disabled. A `Choice` is a move: the
-index of a step, and the index of one of its outcomes. The code calls an invariant a *law*.
+index of a step, and the index of one of its outcomes.
 
 `Tables` gives the values their ids, and runs the rules. Whenever it runs a rule, it also checks the
-step invariants on all outcomes, and appends each violation to its list `breaches`. A step's outcome
-is an `Update`: the positions that it writes in a row, and their new value ids. A *dead end* is a
-state that no step changes, and that is not one of the model's `Accepting` states.
+step invariants on all outcomes, and appends each violation to its list `violations`. A step's
+outcome is an `Update`: the positions that it writes in a row, and their new value ids. A *dead end*
+is a state that no step changes, and that is not one of the model's `Accepting` states.
 """
 
 import random
@@ -22,7 +22,13 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from malachi_model.checker.search.model import Accepting, Law, Model, StepLaw
-from malachi_model.checker.search.report import NO_DEAD_END, STUCK, GoalReport, LawReport, Trace
+from malachi_model.checker.search.report import (
+    NO_DEAD_END,
+    STUCK,
+    GoalReport,
+    InvariantReport,
+    Trace,
+)
 from malachi_model.checker.search.tables import (
     Choice,
     Entries,
@@ -45,10 +51,10 @@ Broken = Law | StepLaw | Accepting
 """What a walk can violate: a state invariant, a step invariant, or the absence of dead ends."""
 
 
-def violation_report(broken: Broken) -> LawReport:
-    """Return a `LawReport` with the verdict `broken` for an invariant or a dead end."""
+def violation_report(broken: Broken) -> InvariantReport:
+    """Return an `InvariantReport` with the verdict `broken` for an invariant or a dead end."""
     name = NO_DEAD_END if isinstance(broken, Accepting) else broken.name
-    return LawReport(name, broken.clause, broken.sentence, "broken")
+    return InvariantReport(name, broken.clause, broken.sentence, "broken")
 
 
 def is_terminal(row: Row, entries: Entries) -> bool:
@@ -85,13 +91,22 @@ class WalkMonitor:
         self.successors = tables.new_step_cache()
         self.reached: set[str] = set()
         """The names of the goals that some state has reached."""
-        self._laws = [
-            (law, StateTest(tables, f"the invariant {law.name}", law.holds, law.reads))
-            for law in model.laws
+        self._invariants = [
+            (
+                invariant,
+                StateTest(
+                    tables, f"the invariant {invariant.name}", invariant.holds, invariant.reads
+                ),
+            )
+            for invariant in model.laws
         ]
         """Each state invariant, paired with a cached test that evaluates it on a row."""
-        self._affected_laws = [
-            [(law, test) for law, test in self._laws if set(written) & set(test.positions)]
+        self._affected_invariants = [
+            [
+                (invariant, test)
+                for invariant, test in self._invariants
+                if set(written) & set(test.positions)
+            ]
             for written in tables.step_writes
         ]
         """For each step, the invariants that read a variable that the step writes."""
@@ -112,9 +127,11 @@ class WalkMonitor:
 
         `step` led here, or is None at the start. Only invariants that read its writes are checked.
         """
-        for law, test in self._laws if step is None else self._affected_laws[step]:
+        for invariant, test in (
+            self._invariants if step is None else self._affected_invariants[step]
+        ):
             if not test.holds_in(row):
-                return law
+                return invariant
         for name in [name for name, goal in self._goals.items() if goal.holds_in(row)]:
             self.reached.add(name)
             del self._goals[name]
@@ -134,11 +151,11 @@ class WalkMonitor:
         A violation is recorded with the values that its step read, and applies to every state with
         these values.
         """
-        for violation in self.tables.breaches:
+        for violation in self.tables.violations:
             reads = self.tables.step_reads[violation.step]
-            if tuple(row[part] for part in reads) == violation.read_ids:
-                law = self.tables.model.step_laws[violation.law]
-                return law, (violation.step, violation.outcome)
+            if tuple(row[variable] for variable in reads) == violation.read_ids:
+                invariant = self.tables.model.step_laws[violation.invariant]
+                return invariant, (violation.step, violation.outcome)
         return None
 
 
@@ -158,7 +175,7 @@ class WalkShrinker:
 
     def __init__(self, monitor: WalkMonitor, broken: Broken) -> None:
         self._monitor, self._broken = monitor, broken
-        self._law = (
+        self._invariant = (
             StateTest(monitor.tables, f"the invariant {broken.name}", broken.holds, broken.reads)
             if isinstance(broken, Law)
             else None
@@ -195,7 +212,7 @@ class WalkShrinker:
         """Return whether this state shows the violation that the shrunk run must keep."""
         if isinstance(self._broken, Accepting):
             return self._monitor.is_dead_end(row, entries)
-        return self._law is not None and not self._law.holds_in(row)
+        return self._invariant is not None and not self._invariant.holds_in(row)
 
     def _is_broken_by_move(self, row: Row, choice: Choice) -> bool:
         """Return whether the search has recorded that this move breaks the run's step invariant."""
@@ -203,11 +220,11 @@ class WalkShrinker:
             return False
         step, outcome = choice
         reads = self._monitor.tables.step_reads[step]
-        read_ids = tuple(row[part] for part in reads)
+        read_ids = tuple(row[variable] for variable in reads)
         return any(
             (violation.step, violation.outcome, violation.read_ids) == (step, outcome, read_ids)
-            and self._monitor.tables.model.step_laws[violation.law] is self._broken
-            for violation in self._monitor.tables.breaches
+            and self._monitor.tables.model.step_laws[violation.invariant] is self._broken
+            for violation in self._monitor.tables.violations
         )
 
 
@@ -260,7 +277,7 @@ class WalkReport:
     """The rules that were enabled in no visited state; a longer walk may enable them."""
     stopped_by: str | None
     """`max_seconds` if the time limit ended the walks, otherwise None."""
-    broken: LawReport | None = None
+    broken: InvariantReport | None = None
     trace: Trace | None = None
     """A short run that breaks the invariant."""
     walked: int | None = None
@@ -346,7 +363,7 @@ class _RandomWalker:
             # Replay the walk to get the labels of its moves, so that the error can show them. If a
             # rule is not deterministic, the replay may fail, and the error then shows no run.
             with suppress(ModelError):
-                unused_report = LawReport("", "", "", "broken")
+                unused_report = InvariantReport("", "", "", "broken")
                 moves = trace_of_moves(self._model, run, unused_report).moves
                 error.run = failed_run(self._model, (each.label for each in moves), error)
             raise
@@ -389,13 +406,13 @@ class _RandomWalker:
 
         `step` is the last step of `run`, or None in the initial state.
         """
-        law = self.monitor.state_violation(row, step)
-        if law is not None:
-            return FailingWalk(law, run)
+        invariant = self.monitor.state_violation(row, step)
+        if invariant is not None:
+            return FailingWalk(invariant, run)
         violation = self.monitor.step_violation(row)
         if violation is not None:
-            step_law, violating_move = violation
-            return FailingWalk(step_law, [*run, violating_move])
+            step_invariant, violating_move = violation
+            return FailingWalk(step_invariant, [*run, violating_move])
         if self._model.accepting is not None and self.monitor.is_dead_end(row, entries):
             return FailingWalk(self._model.accepting, run)
         return None
@@ -430,11 +447,11 @@ class _RandomWalker:
     def _shrunk_trace(self, found: FailingWalk) -> Trace:
         """Shrink a failing walk, confirm it by replay, and return it as a trace."""
         run = WalkShrinker(self.monitor, found.broken).shrink(found.run)
-        law = violation_report(found.broken)
+        invariant = violation_report(found.broken)
         if isinstance(found.broken, Accepting):
-            trace = trace_of_moves(self._model, run, law, remark=STUCK)
+            trace = trace_of_moves(self._model, run, invariant, remark=STUCK)
             confirm_dead_end(self._model, trace, found.broken)
         else:
-            trace = trace_of_moves(self._model, run, law)
+            trace = trace_of_moves(self._model, run, invariant)
             confirm_violation(self._model, trace, found.broken)
         return trace

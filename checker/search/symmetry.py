@@ -11,14 +11,13 @@ run on a state, its counterparts run on the renamed states, and must return the 
 the names permuted. Invariants and goals are checked on every renamed state, so they need not be
 symmetric. A counterexample is the same as the one that the full search finds.
 
-A *part* is a state variable. Each of its values has a number, the value's id, and a state is a
-tuple of such ids (a row).
+Each value of a state variable has a number, the value's id, and a state is a tuple of such ids (a
+row).
 
 This module extends three classes of the plain search. `Tables` *interns* values, which means that
-it gives each an id, and runs the model's functions on ids. `Evaluation` checks the invariants
-(*laws*) and goals, each of which is a `Property`: a predicate with the variables that it reads.
-`Search` is the breadth-first search. It keeps the states in `rows`, in the order of discovery, and
-calls a violation of a step invariant a *breach*.
+it gives each an id, and runs the model's functions on ids. `Evaluation` checks the invariants and
+goals, each of which is a `Property`: a predicate with the variables that it reads. `Search` is the
+breadth-first search. It keeps the states in `rows`, in the order of discovery.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -56,31 +55,33 @@ For each id of the result they give its position in the input, and a table from 
 class Permutation:
     """One permutation of the model's symmetry group. It renames variables, steps and values."""
 
-    parts: IndexMap
+    variables: IndexMap
     """For each state variable, the variable that its value moves to."""
     steps: IndexMap
     """For each step, the index of its counterpart."""
     known: list[list[int]] = field(init=False)
     """For each state variable and value id, the id of the renamed value in the target variable."""
     sources: IndexMap = field(init=False)
-    """For each state variable, the variable that its value comes from: the inverse of `parts`."""
+    """For each state variable, the variable that its value comes from:
+    the inverse of `variables`.
+    """
     _whole: RenamingPlan = field(init=False)
     """The plan that renames a whole state."""
 
     def __post_init__(self) -> None:
-        self.known = [[] for _ in self.parts]
-        self.sources = tuple(sorted(range(len(self.parts)), key=self.parts.__getitem__))
-        everything = range(len(self.parts))
+        self.known = [[] for _ in self.variables]
+        self.sources = tuple(sorted(range(len(self.variables)), key=self.variables.__getitem__))
+        everything = range(len(self.variables))
         self._whole = self.plan_for(everything, everything)
 
-    def plan_for(self, parts: Sequence[int], to: Sequence[int]) -> RenamingPlan:
+    def plan_for(self, variables: Sequence[int], to: Sequence[int]) -> RenamingPlan:
         """Return instructions for applying this permutation to some of the state variables.
 
-        The input has the value ids of the variables `parts`, and the result those of `to`. The plan
+        The input has the value ids of `variables`, and the result those of `to`. The plan
         shares the lists in `known`, so it also covers the values that are found later.
         """
-        positions = {part: position for position, part in enumerate(parts)}
-        sources = (self.sources[part] for part in to)
+        positions = {variable: position for position, variable in enumerate(variables)}
+        sources = (self.sources[variable] for variable in to)
         return tuple((positions[source], self.known[source]) for source in sources)
 
     def apply(self, row: Ids) -> Ids:
@@ -141,7 +142,7 @@ def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> Symmetry
     for number, first in enumerate(waiting):
         products.append([])
         for generator_index, generator in enumerate(declared):
-            then = generator.permutation.parts, generator.permutation.steps, generator.names
+            then = generator.permutation.variables, generator.permutation.steps, generator.names
             composed = tuple(
                 tuple(generator_map[index] for index in first_map)
                 for generator_map, first_map in zip(then, first, strict=True)
@@ -155,7 +156,7 @@ def generate_group(model: Model, declared: Sequence[GroupGenerator]) -> Symmetry
                 raise ModelError(
                     f"{model.name}: its symmetries generate over {MOST_PERMUTATIONS} permutations"
                 )
-    permutations = tuple(Permutation(parts, steps) for parts, steps, _ in waiting)
+    permutations = tuple(Permutation(variables, steps) for variables, steps, _ in waiting)
     return SymmetryGroup(permutations, tuple(made_of), tuple(map(tuple, products)))
 
 
@@ -184,7 +185,7 @@ class ClosedTables(Tables):
         )
         """Each declared permutation, paired with whether it is its own inverse."""
         # So far each variable has only its initial value, whose id is 0.
-        self._intern_renamed([(part, 0) for part in range(len(self.names))])
+        self._intern_renamed([(variable, 0) for variable in range(len(self.names))])
         for each in declared:
             if each.permutation.apply(self.initial) != self.initial:
                 raise ModelError(f"the symmetry {each.symmetry.name} changes the initial state")
@@ -218,27 +219,27 @@ class ClosedTables(Tables):
         # A value has at most one renamed copy for each permutation. With more, the model's renaming
         # is no permutation, and this loop might never end.
         most = len(fresh) * len(self.group.permutations)
-        for part, value_id in fresh:
+        for variable, value_id in fresh:
             for generator, _ in self._declared:
-                target = generator.permutation.parts[part]
+                target = generator.permutation.variables[variable]
                 next_new_id = len(self.values[target])
-                renamed_id = self._renamed_id(generator, part, value_id)
-                generator.permutation.known[part].append(renamed_id)
+                renamed_id = self._renamed_id(generator, variable, value_id)
+                generator.permutation.known[variable].append(renamed_id)
                 if renamed_id == next_new_id:
                     fresh.append((target, renamed_id))
                 if len(fresh) > most:
-                    raise _inconsistency_error(generator.symmetry, self.names[part])
-        for part, value_id in fresh:
-            self._compose_renamings(part, value_id)
+                    raise _inconsistency_error(generator.symmetry, self.names[variable])
+        for variable, value_id in fresh:
+            self._compose_renamings(variable, value_id)
 
-    def _renamed_id(self, generator: GroupGenerator, part: int, value_id: int) -> int:
-        """Return the id of the value into which a symmetry turns this value of variable `part`."""
-        symmetry, name = generator.symmetry, self.names[part]
+    def _renamed_id(self, generator: GroupGenerator, variable: int, value_id: int) -> int:
+        """Return the id of the value into which a symmetry turns this value of `variable`."""
+        symmetry, name = generator.symmetry, self.names[variable]
         who = f"the symmetry {symmetry.name}"
-        value = call_model_function(who, symmetry.renamed, name, self.values[part][value_id])
-        return super().intern(generator.permutation.parts[part], value, who)
+        value = call_model_function(who, symmetry.renamed, name, self.values[variable][value_id])
+        return super().intern(generator.permutation.variables[variable], value, who)
 
-    def _compose_renamings(self, part: int, value_id: int) -> None:
+    def _compose_renamings(self, variable: int, value_id: int) -> None:
         """Compute what a new value is renamed to by each permutation of the symmetry group.
 
         Raises ModelError if two ways to compose the same permutation disagree.
@@ -246,23 +247,23 @@ class ClosedTables(Tables):
         permutations, made_of, products = self.group
         # Values arrive in the order of their ids, so appending fills in `known[part][value_id]`.
         # Permutation 0 is the identity.
-        permutations[0].known[part].append(value_id)
+        permutations[0].known[variable].append(value_id)
 
         def id_after_both(first: int, then: int) -> int:
             """Return the value's id after the permutation `first`, then the symmetry `then`."""
             before = permutations[first]
-            moved_part, moved_id = before.parts[part], before.known[part][value_id]
+            moved_variable, moved_id = before.variables[variable], before.known[variable][value_id]
             generator, _ = self._declared[then]
-            return generator.permutation.known[moved_part][moved_id]
+            return generator.permutation.known[moved_variable][moved_id]
 
         for permutation, (first, then) in zip(permutations[1:], made_of[1:], strict=True):
-            permutation.known[part].append(id_after_both(first, then))
+            permutation.known[variable].append(id_after_both(first, then))
         # Every other way to compose a permutation has to give the same id.
         for first, row_of_products in enumerate(products):
             for then, product in enumerate(row_of_products):
-                if permutations[product].known[part][value_id] != id_after_both(first, then):
+                if permutations[product].known[variable][value_id] != id_after_both(first, then):
                     generator, _ = self._declared[then]
-                    raise _inconsistency_error(generator.symmetry, self.names[part])
+                    raise _inconsistency_error(generator.symmetry, self.names[variable])
 
     def is_disabled(self, index: int, read_ids: Row) -> bool:
         """Return whether a step's guard disables the step for these inputs.
@@ -338,9 +339,9 @@ class ClosedTables(Tables):
         # belong to new values.
         already_renamed = self.group.permutations[0].known
         fresh = [
-            (part, value_id)
-            for part in self.step_writes[index]
-            for value_id in range(len(already_renamed[part]), len(self.values[part]))
+            (variable, value_id)
+            for variable in self.step_writes[index]
+            for value_id in range(len(already_renamed[variable]), len(self.values[variable]))
         ]
         if fresh:
             self._intern_renamed(fresh)
@@ -359,11 +360,12 @@ class ClosedTables(Tables):
         )
 
 
-def _inconsistency_error(symmetry: Symmetry, part: str) -> ModelError:
+def _inconsistency_error(symmetry: Symmetry, variable: str) -> ModelError:
     """Return the error for a symmetry whose renaming of values does not fit its group."""
     return ModelError(
         f"the symmetry {symmetry.name} does not hold: when repeated or combined with others, it"
-        f" renames values of {part} in a way that contradicts its permutation of variables, steps"
+        f" renames values of {variable} in a way that contradicts its permutation of"
+        " variables, steps"
         " and names"
     )
 
@@ -376,21 +378,22 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
     """
     model = tables.model
     steps = {step.name: index for index, step in enumerate(model.steps)}
-    part_names = [symmetry.parts.get(name, name) for name in tables.names]
+    variable_names = [symmetry.parts.get(name, name) for name in tables.names]
     step_names = [symmetry.steps.get(step.name, step.name) for step in model.steps]
-    if sorted(part_names) != sorted(tables.names) or sorted(step_names) != sorted(steps):
+    if sorted(variable_names) != sorted(tables.names) or sorted(step_names) != sorted(steps):
         raise ModelError(
             f"the symmetry {symmetry.name} is not a permutation of the state variables and steps"
         )
     if set(symmetry.names) != set(symmetry.names.values()):
         raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
-    positions = tables.positions_of(part_names)
+    positions = tables.positions_of(variable_names)
     permutation = Permutation(positions, tuple(steps[name] for name in step_names))
     # A step's counterpart has to use the counterparts of the step's variables.
     for step, other in enumerate(permutation.steps):
         matched = zip(_step_variables(tables, step), _step_variables(tables, other), strict=True)
         if any(
-            {permutation.parts[part] for part in variables} != set(counterpart_variables)
+            {permutation.variables[variable] for variable in variables}
+            != set(counterpart_variables)
             for variables, counterpart_variables in matched
         ):
             raise ModelError(
@@ -399,12 +402,15 @@ def _index_symmetry(tables: Tables, symmetry: Symmetry, names: Sequence[str]) ->
             )
     pairs = tuple(enumerate(permutation.steps))
 
-    def renaming_plans(parts: list[tuple[int, ...]]) -> tuple[RenamingPlan, ...]:
+    def renaming_plans(state_variables: list[tuple[int, ...]]) -> tuple[RenamingPlan, ...]:
         """Return for each step the plan that renames its values to those of its counterpart.
 
-        `parts` has for each step the variables that it reads, or those that it writes.
+        `state_variables` has for each step the variables that it reads, or those that it writes.
         """
-        return tuple(permutation.plan_for(parts[step], parts[other]) for step, other in pairs)
+        return tuple(
+            permutation.plan_for(state_variables[step], state_variables[other])
+            for step, other in pairs
+        )
 
     renamed = tuple(names.index(symmetry.names.get(name, name)) for name in names)
     reads = renaming_plans(tables.step_reads)
@@ -430,15 +436,15 @@ class SymmetricChecker(Evaluation):
 
     def __init__(self, tables: ClosedTables) -> None:
         super().__init__(tables)
-        # One predicate may become several. `law_places` and `goal_places` say for each predicate
-        # which of the model's invariants or goals it checks.
-        self.laws, origins = _symmetric_predicates(tables, self.laws, all)
-        self.law_places = [self.law_places[each] for each in origins]
+        # One predicate may become several. `invariant_places` and `goal_places` say for each
+        # predicate which of the model's invariants or goals it checks.
+        self.invariants, origins = _symmetric_predicates(tables, self.invariants, all)
+        self.invariant_places = [self.invariant_places[each] for each in origins]
         self.goals, self.goal_places = _symmetric_predicates(tables, self.goals, any)
 
     def is_violation(self, row: Row) -> bool:
         """Return whether a state, or any state symmetric to it, breaks an invariant."""
-        return not all(law.ask(law.inputs_in(row)) for law in self.laws)
+        return not all(invariant.ask(invariant.inputs_in(row)) for invariant in self.invariants)
 
 
 def _symmetric_predicates(
@@ -467,8 +473,10 @@ def _renamed_predicates(
     plans_by_reads: dict[Row, list[RenamingPlan]] = {}
     for permutation in tables.group.permutations:
         # These are the variables whose values the permutation moves to those the predicate reads.
-        parts = tuple(sorted(permutation.sources[part] for part in predicate.parts))
-        plans_by_reads.setdefault(parts, []).append(permutation.plan_for(parts, predicate.parts))
+        variables = tuple(sorted(permutation.sources[variable] for variable in predicate.variables))
+        plans_by_reads.setdefault(variables, []).append(
+            permutation.plan_for(variables, predicate.variables)
+        )
     known: dict[Row, bool] = {}
 
     def evaluate(ids: Row) -> bool:
@@ -481,8 +489,8 @@ def _renamed_predicates(
         """Return a predicate that combines the results for the values renamed by each plan."""
         return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in plans)
 
-    for parts, plans in plans_by_reads.items():
-        yield Property(parts, predicate_over_permutations(plans))
+    for variables, plans in plans_by_reads.items():
+        yield Property(variables, predicate_over_permutations(plans))
 
 
 class SymmetricSearch(Search):
@@ -538,12 +546,12 @@ class SymmetricSearch(Search):
         # Instead, mark backward the states that lead to the violation, and then find a real run
         # whose canonical forms are all marked.
         starts = [*self._layer_starts(), len(self.rows)]
-        if self.judges.violations:
-            first = min(self.judges.violations.values())
+        if self.evaluation.violations:
+            first = min(self.evaluation.violations.values())
             depth = max(layer for layer, start in enumerate(starts) if start <= first)
-        elif self.breach is not None:
+        elif self.violation is not None:
             # The violating step begins in the state `source`, and so ends one layer deeper.
-            source, _ = self.breach
+            source, _ = self.violation
             depth = 1 + max(layer for layer, start in enumerate(starts) if start <= source)
         else:
             return None
@@ -554,8 +562,8 @@ class SymmetricSearch(Search):
         # The inputs on which a step violates a step invariant, with all their renamings.
         step_inputs: frozenset[StepInput] = frozenset(
             step_input
-            for breach in self.tables.breaches
-            for step_input in self.tables.symmetric_inputs(breach.step, breach.read_ids)
+            for violation in self.tables.violations
+            for step_input in self.tables.symmetric_inputs(violation.step, violation.read_ids)
         )
         for layer in range(depth - 1, -1, -1):
             rows = self.rows[starts[layer] : starts[layer + 1]]
@@ -569,7 +577,7 @@ class SymmetricSearch(Search):
             step_inputs = frozenset()
         # `PathLayers` takes a function for each depth, which returns the marked states there.
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
-        return first_counterexample(self.tables, PathLayers(layers, self.tables.breaches))
+        return first_counterexample(self.tables, PathLayers(layers, self.tables.violations))
 
     def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, including an unfinished last layer."""
@@ -600,5 +608,6 @@ class SymmetricSearch(Search):
         reads = self.tables.step_reads
         steps = {step for step, _ in step_inputs}
         return any(
-            (step, tuple(row[part] for part in reads[step])) in step_inputs for step in steps
+            (step, tuple(row[variable] for variable in reads[step])) in step_inputs
+            for step in steps
         )

@@ -4,7 +4,7 @@ Every rule runs in every state, and nothing is cached. Only tests run it, to che
 
 A state (`Parts`) maps the name of each state variable to its value. A step's rule takes the values
 that the step reads, and returns outcomes, each with new values for the variables that the step
-writes. The code calls an invariant a *law*.
+writes.
 """
 
 from collections.abc import Iterator
@@ -52,7 +52,11 @@ def successors(model: Model, state: Parts) -> Iterator[tuple[Step, Parts]]:
 
 def broken_in_state(model: Model, state: Parts) -> set[str]:
     """Return the names of the invariants that do not hold in a state."""
-    return {law.name for law in model.laws if not law.holds(*(state[name] for name in law.reads))}
+    return {
+        invariant.name
+        for invariant in model.laws
+        if not invariant.holds(*(state[name] for name in invariant.reads))
+    }
 
 
 def broken_by_step(model: Model, step: Step, before: Parts, after: Parts) -> set[str]:
@@ -60,7 +64,9 @@ def broken_by_step(model: Model, step: Step, before: Parts, after: Parts) -> set
     read = {name: before[name] for name in step.reads}
     written = read | {name: after[name] for name in step.writes}
     # An invariant that names no rules applies to every step.
-    laws = (
-        law for law in model.step_laws if not law.rule_names or step.rule_name in law.rule_names
+    invariants = (
+        invariant
+        for invariant in model.step_laws
+        if not invariant.rule_names or step.rule_name in invariant.rule_names
     )
-    return {law.name for law in laws if not law.holds(step, read, written)}
+    return {invariant.name for invariant in invariants if not invariant.holds(step, read, written)}

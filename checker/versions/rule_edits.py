@@ -42,7 +42,7 @@ from malachi_model.checker.versions.recorded_rules import (
 )
 from malachi_model.checker.versions.rule_copies import RuleCopy, module_of
 
-CLAUSE = re.compile(r"[A-Z]{3}-\d+")
+RULE_ID = re.compile(r"[A-Z]{3}-\d+")
 
 
 class Declaration(NamedTuple):
@@ -254,20 +254,20 @@ class RuleEdit:
         For a function that cites none, take the ids of its nearest callers that do.
         """
         cited = {
-            f"{module_of(file)}.{name}": CLAUSE.findall(ast.get_docstring(each.node) or "")
+            f"{module_of(file)}.{name}": RULE_ID.findall(ast.get_docstring(each.node) or "")
             for version in (self._old, self._new)
             for file, text in version.texts.items()
             for name, each in definitions(ast.parse(text).body)
             if isinstance(each.node, ast.FunctionDef)
         }
         edited = {_full_name(each) for each in self.edits}
-        citing = frozenset(name for name, clauses in cited.items() if clauses)
+        citing = frozenset(name for name, rule_ids in cited.items() if rule_ids)
         # Begin at the edited functions. Only if there is none, begin at the constants and classes.
         edited_functions = edited & cited.keys()
         reached = self._with_users(edited_functions or edited, ends=citing)
-        found = {clause for name in reached & citing for clause in cited[name]}
+        found = {rule_id for name in reached & citing for rule_id in cited[name]}
         # Sort by chapter and then by number, so that TGT-9 comes before TGT-10.
-        return sorted(found, key=lambda clause: (clause[:3], int(clause[4:])))
+        return sorted(found, key=lambda rule_id: (rule_id[:3], int(rule_id[4:])))
 
     def _edits(self) -> Iterator[Edit]:
         """Yield the definitions that were changed, added or removed, file by file."""

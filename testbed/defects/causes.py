@@ -23,16 +23,16 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_s
 from malachi_model.checker.conform.frontend.stand_ins.defective import PLAYED_AS, FaultyBroker
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 
 TODAY = date(2027, 1, 1)
 OTHER = {"D02": "ROL-3 ROL-36", "P1": "RDG-9", "P2": "RDG-5", "P5": "RDG-23", "P6": "RDG-36 PRD-30"}
-"""The clauses of the brokers that have no seeded defect, and of a seal without a fence."""
+"""The rules of the brokers that have no seeded defect, and of a seal without a fence."""
 
 
-def clauses_of(broker: FaultyBroker) -> list[str]:
-    """Return the clauses that a broker's defect cites."""
-    fault = FAULTS.get(PLAYED_AS.get(broker.name, broker.name))
+def spec_rules_of(broker: FaultyBroker) -> list[str]:
+    """Return the rules that a broker's defect cites."""
+    fault = DEFECTS_BY_NAME.get(PLAYED_AS.get(broker.name, broker.name))
     cited = OTHER.get(broker.name) or (fault and fault.function.__doc__) or ""
     return re.findall(r"[A-Z]{3}-\d+", cited.partition("]")[0])
 
@@ -45,8 +45,8 @@ def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
     return [run_scenario(bench, each, "L3", shrink=False) for each in telling]
 
 
-def first_clause(results: Sequence[ScenarioResult]) -> str:
-    """Return the clause of the first cause in the report."""
+def first_spec_rule(results: Sequence[ScenarioResult]) -> str:
+    """Return the rule of the first cause in the report."""
     weighed = [compare_with_known(each, {}, TODAY) for each in results]
     return group_by_cause(weighed, find_shared_defects(results, "L3"))[0].clause
 

@@ -19,7 +19,7 @@ from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_format import KINDS
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.logs.segment_facts import (
@@ -84,7 +84,7 @@ def run_of(seed: int, faulty: FaultyBroker | None = None, **shape: Any) -> SeedR
 def departing(faulty: FaultyBroker, **shape: object) -> SeedRun:
     """Return the first run with a whole log in which a defective broker has a mismatch."""
     runs = (run_of(seed, faulty, **shape) for seed in range(100))
-    return next(each for each in runs if each.departure and each.steps_until_move is None)
+    return next(each for each in runs if each.mismatch and each.steps_until_move is None)
 
 
 def stored(name: str) -> object:
@@ -99,7 +99,7 @@ def stored(name: str) -> object:
 def judged(lines: Iterable[Line]) -> LogReport:
     """The report on a log, whose lines are objects."""
     report = LogReport()
-    judge_events(events_from_lines(map(to_json_line, lines), report), EventLogJudge(report))
+    judge_events(events_from_lines(map(to_json_line, lines), report), EventLogChecker(report))
     return report
 
 
@@ -139,7 +139,7 @@ def outside_the_log(run: SeedRun) -> tuple[set[bytes], set[bytes]]:
     """The values that are not where a frontend heard them to be, and those that are nowhere.
 
     A client history misses such a loss where a skip for expired records happens to cover it. This
-    follows values through the simulated stores, and shares nothing with the judge.
+    follows values through the simulated stores, and shares nothing with the checker.
     """
     told = list(run.acknowledged)
     listed: dict[SegmentId, list[Any]] = {}  # the start, the sealed edge and the primary
@@ -262,16 +262,16 @@ def logs_to_cut(seed: int) -> tuple[SeedRun, list[list[Line]]]:
 
 
 def first_alarming_cut(lines: Sequence[Line]) -> int:
-    """After how many lines a cut first makes the judge find harm or an impossible event, or 0.
+    """After how many lines a cut first makes the checker find harm or an impossible event, or 0.
 
     To judge each prefix anew would take hundreds of times as long. So one judge reads the log, and
     a prefix is judged only where that judge holds a loss or a claim of which it has no doubt.
     """
     report = LogReport()
-    judge = EventLogJudge(report)
+    checker = EventLogChecker(report)
     for event in events_from_lines(map(to_json_line, lines), report):
-        judge.add_event(event)
-        if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
+        checker.add_event(event)
+        if report.impossible or report.harm or has_verdict(checker.segments, report.margin):
             cut = judged(lines[: event.place.line])
             if cut.impossible or cut.harm:
                 return event.place.line
@@ -323,7 +323,7 @@ def go_on(cluster: DetailedSimulation, seed: int, segments: int) -> list[Line]:
         cluster.remove(one, sorted(cluster.copies(one)))
     cluster.flush_changes(is_in_call=False)
     _, *events, _ = event_log_lines(run)
-    cluster.world = replace(cluster.world, told=None)
+    cluster.backend = replace(cluster.backend, told=None)
     for kept in (run.steps, run.seen, run.acknowledged):
         kept.clear()
     return events

@@ -342,14 +342,14 @@ VERDICTS = {
 
 @dataclass(frozen=True)
 class Compared:
-    """What the oracle and the judge say about a history."""
+    """What the oracle and the checker say about a history."""
 
     shape: str
     damage: str
     right: str
     said: str
     mistake: str
-    """What the judge got wrong, if anything."""
+    """What the checker got wrong, if anything."""
     lines: list[Line]
 
 

@@ -1,6 +1,6 @@
 """What a client history shows, found by trying every order in which its records may be stored.
 
-Written from docs/reference/histories.md, and with no code of the judge.
+Written from docs/reference/histories.md, and with no code of the checker.
 It is for small histories of one topic, with delivery exactly once, in which every cursor is the
 beginning or one that somebody was answered. A history with `skipped` has one key.
 """

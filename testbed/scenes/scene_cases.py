@@ -92,12 +92,12 @@ def domain_of(paths: Iterable[CodePath[object]]) -> Clause:
 def difference(scene: Scene, found: Explored, source: random.Random) -> Difference | None:
     """Run a scene once on integers drawn by chance, beside its paths."""
     try:
-        return departure(scene, found, RandomDraw(source))
+        return mismatch(scene, found, RandomDraw(source))
     except ExcludedError:
         return None
 
 
-def departure(scene: Scene, found: Explored, draw: RandomDraw | ReplayedDraw) -> Difference | None:
+def mismatch(scene: Scene, found: Explored, draw: RandomDraw | ReplayedDraw) -> Difference | None:
     """Run a scene once on integers that are drawn from somewhere, beside its paths."""
     with symbolic_lengths():
         outcome = scene.call(draw)

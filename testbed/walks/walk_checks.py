@@ -31,7 +31,7 @@ def reads_below_a_copy(call: MadeCall) -> bool:
 
 def without_reads_below_a_copy(walk: Scenario) -> Scenario:
     """Return a walk without the calls for which `reads_below_a_copy` holds."""
-    draft = Draft(Random(0), walk.world, [], Coverage())  # noqa: S311 - nothing is drawn
+    draft = Draft(Random(0), walk.backend, [], Coverage())  # noqa: S311 - nothing is drawn
     for step in walk.steps:
         draft.add_step(step)
     unreal = {call.steps - 1 for call in draft.calls if reads_below_a_copy(call)}
@@ -43,7 +43,7 @@ def one_sided_conditions(scenarios: Iterable[Scenario]) -> list[str]:
     seen: dict[str, set[object]] = {place: set() for place in places_in(OF_FRONTEND)}
     with watching(OF_FRONTEND, has_circumstances=False) as visits:
         for scenario in scenarios:
-            walker = Walker(Random(0), scenario.world)  # noqa: S311 - it draws nothing
+            walker = Walker(Random(0), scenario.backend)  # noqa: S311 - it draws nothing
             for step in scenario.steps:
                 walker.add_step(step)
         for visit in visits:

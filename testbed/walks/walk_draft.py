@@ -97,7 +97,7 @@ class MadeCall(NamedTuple):
 
     asked: CallInput
     front: Frontend
-    world: Backend
+    backend: Backend
     did: Behaviour
     functions: frozenset[str]
     """The functions of the reference that it ran."""
@@ -134,9 +134,9 @@ class Draft(Walker):
         return self._fronts[FRONTEND]
 
     @property
-    def world(self) -> Backend:
+    def backend(self) -> Backend:
         """The control plane and the stores."""
-        return self._outside.world
+        return self._outside.backend
 
     @property
     def cost(self) -> float:
@@ -164,14 +164,16 @@ class Draft(Walker):
         self.steps.append(step)
         _, args = self._outside.resolve_arguments(step.args, is_logged=False)
         asked = CallInput(OPERATIONS[step.op], args, step.faults, step.now)
-        front, world = BLANK if step.op == "open" else self._fronts[step.broker], self.world
+        front, backend = BLANK if step.op == "open" else self._fronts[step.broker], self.backend
         self._visits.clear()
-        did = run_on_reference(*asked, front, world)
+        did = run_on_reference(*asked, front, backend)
         marks = dict.fromkeys(self._coverage.mark_of(each, step.op) for each in self._visits)
         functions = frozenset(each.function for each in self._visits)
-        self.calls.append(MadeCall(asked, front, world, did, functions, (*marks,), len(self.steps)))
+        self.calls.append(
+            MadeCall(asked, front, backend, did, functions, (*marks,), len(self.steps))
+        )
         self._cost_of_calls += self.calls[-1].cost
-        self._outside.world = did.exchanges[-1].world if did.exchanges else world
+        self._outside.backend = did.exchanges[-1].backend if did.exchanges else backend
         self._fronts[step.broker] = did.front
         if step.broker not in self.brokers:
             self.brokers.append(step.broker)

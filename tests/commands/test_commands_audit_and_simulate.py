@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model, Outcome, Step
@@ -104,8 +104,10 @@ def test_a_complaint_of_the_audit_exits_1(
 def test_all_shortest_counterexamples_are_printed_on_request(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
-    stands_for(monkeypatch, counters(laws=(law,)))
+    invariant = replace(
+        below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2
+    )
+    stands_for(monkeypatch, counters(laws=(invariant,)))
 
     text_code = run(["check", "toy", "--all-shortest", "3"])
     text = capsys.readouterr().out
@@ -130,7 +132,7 @@ def test_passing_random_walks_say_that_they_prove_nothing(
     assert not said.err
 
 
-def test_a_walk_that_breaks_a_law_exits_1_and_says_how_to_walk_it_again(
+def test_a_walk_that_breaks_an_invariant_exits_1_and_says_how_to_walk_it_again(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stands_for(monkeypatch, fencecore(2, 2, 2, has_defect=True))
@@ -172,21 +174,21 @@ def test_a_scope_that_nobody_knows_cannot_be_walked(
 
 
 @pytest.mark.parametrize(
-    ("scope", "holes"),
+    ("scope", "bugs"),
     [
         ("open-split-repaired", set()),
         (
             "open-split-repaired:without=keep-latch",
-            {it.name for it in CAUSES if "keep-latch" in it.repairs},
+            {it.name for it in PROTOCOL_BUGS if "keep-latch" in it.repairs},
         ),
-        ("open-split", {it.name for it in CAUSES}),
+        ("open-split", {it.name for it in PROTOCOL_BUGS}),
     ],
     ids=["all repairs", "all but one", "none"],
 )
 @pytest.mark.slow
-def test_walks_excuse_only_the_holes_that_the_repairs_leave_open(scope, holes, capsys):
+def test_walks_excuse_only_the_bugs_that_the_repairs_leave_open(scope, bugs, capsys):
     code = run(["simulate", scope, "--runs", "3"])
 
     verdict = capsys.readouterr().out.splitlines()[-2]
     assert code == Exit.OK
-    assert {*re.findall(r"[\w-]+", verdict)} & {each.name for each in CAUSES} == holes
+    assert {*re.findall(r"[\w-]+", verdict)} & {each.name for each in PROTOCOL_BUGS} == bugs

@@ -1,4 +1,4 @@
-"""`malachi-model spec`: every name of the source leads to its clauses."""
+"""`malachi-model spec`: every name of the source leads to its rules."""
 
 import json
 import os
@@ -24,7 +24,7 @@ from tests.support.outputs.schemas import validator
 
 
 @pytest.mark.parametrize("name", sorted(FUNCTIONS))
-def test_every_function_of_the_source_leads_to_its_clauses(name: str) -> None:
+def test_every_function_of_the_source_leads_to_its_rules(name: str) -> None:
     assert find(name).kind == "function"
     assert find(name.removeprefix("is_") + "?").clauses == find(name).clauses
     assert find(f"{name}/5") == find(f"{name}()") == find(name)
@@ -46,13 +46,13 @@ def test_the_source_has_forty_three_functions() -> None:
 
 
 @pytest.mark.parametrize("name", ERRORS)
-def test_every_error_of_the_source_leads_to_its_clauses(name: str) -> None:
+def test_every_error_of_the_source_leads_to_its_rules(name: str) -> None:
     assert find(f":{name}").kind == "reply"
     assert find(name).clauses
 
 
 @pytest.mark.parametrize("name", OPTIONS)
-def test_an_option_leads_to_the_clauses_in_which_it_stands(name: str) -> None:
+def test_an_option_leads_to_the_rules_in_which_it_stands(name: str) -> None:
     assert all(f"`{name}`" in f"{each.sentence} {each.why}" for each in find(name).clauses)
     assert find(name).clauses
 
@@ -63,7 +63,7 @@ def test_a_term_from_the_first_page_of_the_spec_can_be_looked_up(name: str) -> N
 
 
 @pytest.mark.parametrize("name", sorted({each.name for each in Refusal.__subclasses__()}))
-def test_every_word_of_a_refusal_leads_to_its_clauses(name: str) -> None:
+def test_every_word_of_a_refusal_leads_to_its_rules(name: str) -> None:
     found = find(name)
 
     assert found.kind in {"reply", "function"}
@@ -71,17 +71,17 @@ def test_every_word_of_a_refusal_leads_to_its_clauses(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("word", "clause"), [("latch", "ROL-1"), ("skip", "RDG-20"), ("Gap", "RDG-4")]
+    ("word", "rule_id"), [("latch", "ROL-1"), ("skip", "RDG-20"), ("Gap", "RDG-4")]
 )
-def test_any_word_leads_to_the_clauses_that_say_it(word: str, clause: str) -> None:
+def test_any_word_leads_to_the_rules_that_say_it(word: str, rule_id: str) -> None:
     found = find(word)
 
     assert found.kind in {"word", "noun"}
-    assert clause in {each.id for each in found.clauses}
+    assert rule_id in {each.id for each in found.clauses}
 
 
 @pytest.mark.parametrize("word", ["seals", "sealing", "Seals"])
-def test_a_word_is_found_in_any_form_and_the_clauses_that_it_names_come_first(word: str) -> None:
+def test_a_word_is_found_in_any_form_and_the_rules_that_it_names_come_first(word: str) -> None:
     found = [each.id for each in find(word).clauses]
 
     titles = ["seal" in clause_of(each).title.lower() for each in found]
@@ -95,8 +95,8 @@ def test_several_words_are_looked_for_together_and_the_nearest_comes_first() -> 
 
     assert (found.kind, found.name) == ("words", "sealing copies segment")
     assert found.clauses[0].id == "HEA-27"
-    for clause in found.clauses:
-        text = f"{clause.title} {clause.sentence} {clause.why}".lower()
+    for spec_rule in found.clauses:
+        text = f"{spec_rule.title} {spec_rule.sentence} {spec_rule.why}".lower()
         assert all(word in text for word in ("seal", "cop", "segment"))
 
 
@@ -110,7 +110,7 @@ def test_names_among_several_words_stay_names() -> None:
     ]
 
 
-def test_a_word_that_no_clause_says_is_named_among_several(golden) -> None:
+def test_a_word_that_no_rule_says_is_named_among_several(golden) -> None:
     with golden.raises("spec", UnknownNameError, "'xyzzy'"):
         find_all(["seal", "xyzzy"])
 
@@ -120,11 +120,11 @@ def test_every_listed_name_is_found() -> None:
         assert find(name).name == name
 
 
-def test_a_property_brings_its_sentence_and_the_clauses_it_follows_from() -> None:
+def test_a_property_brings_its_sentence_and_the_rules_it_follows_from() -> None:
     found = find("s6")
 
     assert found.text == properties()["S6"]
-    assert "ROL-8" in {clause.id for clause in found.clauses}
+    assert "ROL-8" in {spec_rule.id for spec_rule in found.clauses}
 
 
 @pytest.mark.parametrize(
@@ -136,13 +136,13 @@ def test_a_near_miss_suggests_names(name: str, near: str) -> None:
         find(name)
 
 
-def test_a_clause_is_shown_as_it_is_written(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_rule_is_shown_as_it_is_written(capsys: pytest.CaptureFixture[str]) -> None:
     code = run(["spec", "rol-7"])
 
     said = capsys.readouterr().out
-    clause = next(each for each in clauses() if each.id == "ROL-7")
+    spec_rule = next(each for each in clauses() if each.id == "ROL-7")
     assert code == Exit.OK
-    assert f"## ROL-7 {clause.title}\n\n{clause.sentence}\n" in said
+    assert f"## ROL-7 {spec_rule.title}\n\n{spec_rule.sentence}\n" in said
 
 
 def test_a_chapter_in_a_pipe_is_its_page(capsys: pytest.CaptureFixture[str]) -> None:

@@ -13,7 +13,7 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.prove.documented import refuting as strength
 from malachi_model.checker.prove.documented.refuting import REFUTED
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, expectation_of
-from malachi_model.checker.search.report import LawReport, Trace
+from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.exits import Exit
 from tests.support.outputs.schemas import validator
 
@@ -34,7 +34,7 @@ def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int
 def test_one_table_shows_which_defects_the_search_and_the_prover_catch(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """[ROL-6] With the law of each, and the reason where the prover does not look."""
+    """[ROL-6] With the invariant of each, and the reason where the prover does not look."""
     code = run(["defects", "D09", "D61", "--strength"])
     out = capsys.readouterr().out
 
@@ -55,7 +55,7 @@ def test_json_says_whether_the_search_and_the_prover_catch_a_defect(
             "name": "D09",
             "caught": "both",
             "step": "f1/s0 is recorded",
-            "law": REFUTED["D09"].law,
+            "law": REFUTED["D09"].invariant,
         }
     ]
 
@@ -69,7 +69,7 @@ def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
 def test_a_defect_that_is_refuted_no_more_is_a_failure(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    other = REFUTED["D09"]._replace(law="a_latch_names_the_end_of_its_log")
+    other = REFUTED["D09"]._replace(invariant="a_latch_names_the_end_of_its_log")
     monkeypatch.setitem(strength.REFUTED, "D09", other)
 
     code = run(["defects", "D09", "--strength"])
@@ -90,7 +90,7 @@ def test_a_defect_that_is_refuted_no_more_is_a_failure(
 def test_a_defect_is_classified_as_caught_by_search_prover_both_or_neither(
     defect: Defect, is_caught: bool, is_refuted: bool, expected: str
 ) -> None:
-    trace = Trace({}, (), LawReport(defect.caught_by, "", "", "broken"))
+    trace = Trace({}, (), InvariantReport(defect.caught_by, "", "", "broken"))
     caught = RecordResult(expectation_of(defect), trace if is_caught else None, 1)
 
     found = DefectComparison(caught, REFUTED["D09"] if is_refuted else None)

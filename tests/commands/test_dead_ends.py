@@ -23,7 +23,7 @@ def with_incident(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
+def test_a_bug_opens_in_the_explorer_by_its_name(capsys):
     assert run(["explore", "expired-range", "--terminal"]) == Exit.OK
     assert capsys.readouterr().out.startswith("expired-range: ")
 
@@ -36,7 +36,7 @@ def test_a_hole_opens_in_the_explorer_by_its_name(capsys):
         ("empty-before-last", "empty-before-last: "),
     ],
 )
-def test_a_bug_that_is_no_hole_opens_in_the_explorer_by_its_name(bug, title, capsys):
+def test_a_bug_that_is_no_protocol_bug_opens_in_the_explorer_by_its_name(bug, title, capsys):
     assert run(["explore", bug, "--terminal"]) == Exit.OK
     assert capsys.readouterr().out.startswith(title)
 

@@ -80,8 +80,11 @@ def test_a_rule_that_exits_does_not_choose_the_exit_code(monkeypatch):
 
 
 def test_no_more_annotations_are_written_than_github_shows():
-    laws = [replace(below(1), name=f"law_{at}") for at in range(ANNOTATIONS + 3)]
-    scopes = [Scope(law.name, "", lambda law=law: counters(2, laws=(law,))) for law in laws]
+    invariants = [replace(below(1), name=f"law_{at}") for at in range(ANNOTATIONS + 3)]
+    scopes = [
+        Scope(invariant.name, "", lambda invariant=invariant: counters(2, laws=(invariant,)))
+        for invariant in invariants
+    ]
 
     lines = list(check_ci.annotations([(it, search(it.build())) for it in scopes], {}, []))
 

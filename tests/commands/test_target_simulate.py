@@ -141,14 +141,14 @@ def test_a_walk_through_a_scope_is_saved_as_a_case_that_plays_again(tmp_path):
     assert run(["run", str(tmp_path / "target-retry.toml")]) in {Exit.OK, Exit.UNDETERMINED}
 
 
-def test_a_shrunk_script_plays_again_to_the_same_breach():
+def test_a_shrunk_script_plays_again_to_the_same_violation():
     roles = on_append(acknowledge_at_once)
     failed = next(each for seed in range(20) if (each := play_seed(seed, roles)).broken)
 
     short = shrink(failed)
     again = play_script(short.player.network.layout, short.script, roles)
 
-    assert again.player.breaches == short.player.breaches
+    assert again.player.violations == short.player.violations
     assert again.broken & failed.broken
 
 

@@ -289,7 +289,7 @@ def offset_after_expiry(**options):
     return restarted.produce("t", [B])[0].first
 
 
-def test_a_repair_closes_its_hole():
+def test_a_repair_closes_its_bug():
     assert offset_after_expiry() == 0
     assert offset_after_expiry(repairs=["keep-edge"]) == 1
 

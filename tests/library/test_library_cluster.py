@@ -244,7 +244,7 @@ def dropping_the_first_record(state, event):
     return state, tuple(each._replace(message=shortened(each.message)) for each in sends)
 
 
-def test_both_judges_notice_a_faulty_role():
+def test_both_checkers_notice_a_faulty_role():
     roles = Roles(store=dropping_the_first_record)
     plain, checked = Cluster(roles=roles), Cluster(roles=roles, check_invariants=True)
     for cluster in (plain, checked):

@@ -37,8 +37,8 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     text = rolling.read_text("utf-8")
     assert LENGTH in text
     rolling.write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"), "utf-8")
-    with (origin / "spec" / "laws" / "rolling.py").open("a", encoding="utf-8") as laws:
-        laws.write("\n\nSLACK = 1\n")
+    with (origin / "spec" / "laws" / "rolling.py").open("a", encoding="utf-8") as invariants:
+        invariants.write("\n\nSLACK = 1\n")
     git(origin, "commit -qam Edit", "checkout -q --detach trunk", "merge -q --no-ff -m Merge edit")
     git(origin, "update-ref refs/pull/1/merge HEAD", "checkout -q trunk")
     clone.mkdir()

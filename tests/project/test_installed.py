@@ -11,7 +11,15 @@ import pytest
 from malachi_model.checker.commands.main import cli
 from malachi_model.checker.support.exits import Exit
 from testbed.releases import DATA, unpack
-from tests.commands.test_every_command import KNOWN, LAW, PLACES, RUNS, SCENARIO, SMALL, names_in
+from tests.commands.test_every_command import (
+    INVARIANT,
+    KNOWN,
+    PLACES,
+    RUNS,
+    SCENARIO,
+    SMALL,
+    names_in,
+)
 from tests.support.harness.installs import PLAIN, ROOT, environment, run_there, variables
 
 pytestmark = pytest.mark.slow
@@ -22,7 +30,7 @@ EXTRAS = [each for each in PROJECT["optional-dependencies"] if each != "dev"]
 
 WORKING = RUNS | {
     "conform live": (["conform live --demo --seconds 1 --rate 30"], "PASS: no record was lost"),
-    "prove": ([f"prove {LAW} --segments 1 --jobs 1 --format json"], '"proved"'),
+    "prove": ([f"prove {INVARIANT} --segments 1 --jobs 1 --format json"], '"proved"'),
 }
 REFUSED = {
     "site": ("site pages", "malachi-model[site]"),

@@ -13,11 +13,11 @@ import pytest
 from malachi_model.checker.commands.core.checking import check_table
 from malachi_model.checker.commands.core.checking.check_progress import plan_line
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.checking.check_summary import LOSSES, holes_causing
+from malachi_model.checker.commands.core.checking.check_summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, TARGET
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
@@ -105,9 +105,9 @@ def test_the_check_in_the_readme_has_the_default_scopes_and_runs(golden, request
         assert page == README, "run `pytest tests/project/test_readme.py --update-golden`"
 
 
-def test_the_manual_counts_bugs_holes_and_repairs_as_they_are_listed() -> None:
+def test_the_manual_counts_bugs_protocol_bugs_and_repairs_as_they_are_listed() -> None:
     evidence = Counter(each.evidence for each in BUGS.values())
-    reachable = sum(each.hole is not None for each in BUGS.values())
+    reachable = sum(each.protocol_bug is not None for each in BUGS.values())
 
     assert f"We reproduced {evidence['run']} of the {len(BUGS)} bugs" in PAGE_OF_BUGS
     assert f"For another {evidence['read']}, the evidence" in PAGE_OF_BUGS
@@ -121,7 +121,7 @@ def test_the_page_of_limits_has_every_assumption_and_marks_those_that_malachi_br
     page = (ROOT / "docs" / "reference" / "limits.md").read_text("utf-8")
     rows = dict(re.findall(r"(?m)^\| (A\d+) \|[^|]+\|([^|]*)\|$", page))
     broken = {it["of"] for part in PARTS for it in part["questions"] if it.get("is_broken")}
-    idle = " or ".join(each.name for each in ASSUMPTIONS if each.law is None)
+    idle = " or ".join(each.name for each in ASSUMPTIONS if each.invariant is None)
 
     assert list(rows) == [each.name for each in ASSUMPTIONS]
     assert {name for name, cell in rows.items() if cell == " broken "} == broken & rows.keys()
@@ -129,13 +129,15 @@ def test_the_page_of_limits_has_every_assumption_and_marks_those_that_malachi_br
     assert "(docs/reference/limits.md)" in README
 
 
-def test_the_manual_counts_the_holes_that_lose_records() -> None:
+def test_the_manual_counts_the_bugs_that_lose_records() -> None:
     recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
-    breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
-    breaches |= {(each.law, each.name) for each in FINDINGS}
-    losing = holes_causing({it for it in breaches if it[0] in LOSSES})
+    violations = {
+        (invariant, name) for invariant, rows in recorded for name in re.findall(r"[\w-]+", rows)
+    }
+    violations |= {(each.invariant, each.name) for each in FINDINGS}
+    losing = bugs_causing({it for it in violations if it[0] in LOSSES})
 
-    assert len(losing) > len(HOLES) / 2
+    assert len(losing) > len(RANKED_PROTOCOL_BUGS) / 2
     assert "more than half of the design flaws lost acknowledged records" in PAGE_OF_BUGS
 
 

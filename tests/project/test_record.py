@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from malachi_model.checker.model.malachi.calls.unread_fields import names_read
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from tests import record
 from tests.record import ROOT, RefusedError, figures, record_figures, with_states
 
@@ -42,7 +42,7 @@ def test_a_wrong_figure_is_recorded_again(file, smallest, tmp_path):
 
 @pytest.mark.slow
 def test_a_figure_whose_search_now_breaks_an_invariant_is_refused(smallest, tmp_path):
-    figure = smallest[record.FINDINGS_FILE]._replace(build=FAULTS["D02"].build)
+    figure = smallest[record.FINDINGS_FILE]._replace(build=DEFECTS_BY_NAME["D02"].build)
 
     with pytest.raises(RefusedError, match=figure.name):
         record_figures([figure], tmp_path)

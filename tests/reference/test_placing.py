@@ -1,4 +1,4 @@
-"""Placement against rows recorded from a broker, and by its clauses."""
+"""Placement against rows recorded from a broker, and by its rules."""
 
 import json
 from collections import Counter

@@ -133,7 +133,7 @@ def test_a_lost_race_adopts_the_head_that_came_with_the_answer(race: Refusal) ->
 
 
 def test_in_raft_mode_a_frontend_writes_to_a_segment_whose_registration_was_refused() -> None:
-    """[PRD-11, RNG-43, S5, D40] A hole of that mode: the control plane never knew the segment.
+    """[PRD-11, RNG-43, S5, D40] A bug of that mode: the control plane never knew the segment.
 
     The log refused the registration, and the caller's own view, which is behind, took it.
     """

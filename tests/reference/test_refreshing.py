@@ -238,7 +238,7 @@ def test_a_replayed_commit_of_a_group_that_the_read_lacks_is_applied() -> None:
 
 
 def test_a_journal_replay_applies_a_refused_registration_once_the_conflict_is_gone() -> None:
-    """[RFR-6, RFR-9, S5] A hole: the view lists a head that the control plane never knew.
+    """[RFR-6, RFR-9, S5] A bug: the view lists a head that the control plane never knew.
 
     The refusal brought a view with the head of somebody else, which was adopted, so the command
     was journaled. Where the read no longer lists that head as active, the replay takes.

@@ -10,7 +10,7 @@ import networkx as nx
 import pytest
 from playwright.sync_api import sync_playwright
 
-from malachi_model.checker.model.malachi.bugs.bugs import HOLES
+from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.diagrams import (
     GraphDrawing,
@@ -26,7 +26,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_svg,
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
-from malachi_model.checker.search.report import LawReport, Move, Trace
+from malachi_model.checker.search.report import InvariantReport, Move, Trace
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from testbed import screenshots
 
@@ -78,7 +78,7 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
 
 def test_the_readme_shows_the_current_picture_of_the_second_worst_bug() -> None:
     """Run `malachi-model draw`, and commit what it writes of this finding."""
-    name = status_of(HOLES[1]).finding
+    name = status_of(RANKED_PROTOCOL_BUGS[1]).finding
 
     assert f"(diagrams/{name}.svg)" in (FOLDER.parent / "README.md").read_text("utf-8")
     assert committed(f"{name}.svg") == story_named(name).svg
@@ -108,8 +108,10 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
     wide, lanes = "W" * 90 + " and more words" * 9, ("f1", "W" * 40, "b1")
     kinds = ("says", "answers", "loses")
     sent = [Message(kind, *ends, wide) for kind in kinds for ends in permutations(lanes, 2)]
-    step = ShownStep(wide, (*sent, *(Message("does", it, it, wide) for it in lanes)), HOLES[:1])
-    drawn = [story_named(status_of(each).finding).svg for each in HOLES[:5]]
+    step = ShownStep(
+        wide, (*sent, *(Message("does", it, it, wide) for it in lanes)), RANKED_PROTOCOL_BUGS[:1]
+    )
+    drawn = [story_named(status_of(each).finding).svg for each in RANKED_PROTOCOL_BUGS[:5]]
     drawn.append(sequence_svg(SequenceDiagram(lanes, (step,)), "Long", [wide]))
 
     with sync_playwright() as driver:
@@ -170,7 +172,7 @@ def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
         Move("go", "one goes", {"a": 1, "b": 0, "c": "x", "e": "z"}),
         Move("go", "it goes again", {"a": 1, "b": 2, "e": "z"}),
     )
-    broken = LawReport("a_law", "RNG-1", "It holds.", "broken")
+    broken = InvariantReport("a_law", "RNG-1", "It holds.", "broken")
 
     boards = state_tables(Trace({"a": 0, "b": 0, "d": "y", "e": "z"}, moves, broken))
 
@@ -218,7 +220,7 @@ def test_a_merged_range_descends_from_both_halves() -> None:
     assert told.count("by merge_ranges") == 2
 
 
-def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end(golden) -> None:
+def test_a_lost_message_is_drawn_as_lost_and_the_invariant_stands_at_the_end(golden) -> None:
     """The description says in words what the picture shows."""
     lost = Message("loses", "f1", "store", "a < b")
     scene = SequenceDiagram(("f1", "store"), (ShownStep("one", (lost,)),))

@@ -40,14 +40,14 @@ def test_harm_is_what_a_client_meets_in_the_last_step(name, golden):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("law", READINGS)
-def test_the_harm_of_a_read_is_that_of_the_promise_which_breaks(law, golden):
-    (defect,) = witness_defects(law)
+@pytest.mark.parametrize("invariant", READINGS)
+def test_the_harm_of_a_read_is_that_of_the_promise_which_breaks(invariant, golden):
+    (defect,) = witness_defects(invariant)
     scope = replace(scope_named(defect.scope), build=defect.build)
 
     said = describe_harm(scope, search(defect.build()).trace)
 
-    golden("check", f"{law}: {said}")
+    golden("check", f"{invariant}: {said}")
 
 
 def test_a_record_that_two_ranges_deliver_is_named_with_both():

@@ -248,7 +248,7 @@ def test_a_constant_value_is_equal_to_a_fresh_one(value: object) -> None:
     ],
     ids=["unhashable", "loose", "single"],
 )
-def test_a_part_value_that_can_change_is_named_with_its_step(value: object, golden) -> None:
+def test_a_variable_value_that_can_change_is_named_with_its_step(value: object, golden) -> None:
     def rule(left: int) -> list[Outcome]:
         return [Outcome("changeable", (value,))] if left == 0 else []
 
@@ -351,9 +351,9 @@ def test_the_audit_names_a_predicate_that_returns_no_boolean(who: str, golden) -
 
 def test_the_audit_reports_a_nondeterministic_invariant() -> None:
     turns = count()
-    law = Law("l", "T-1", "It holds.", ("left",), lambda _left: next(turns) % 2 == 0)
+    invariant = Law("l", "T-1", "It holds.", ("left",), lambda _left: next(turns) % 2 == 0)
 
-    assert ("answers differently", "the invariant l") in complaints(counters(laws=(law,)))
+    assert ("answers differently", "the invariant l") in complaints(counters(laws=(invariant,)))
 
 
 def failing_rule(_left: int) -> list[Outcome]:

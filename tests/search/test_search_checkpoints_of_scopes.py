@@ -1,4 +1,4 @@
-"""A checkpoint of a world goes on in another process."""
+"""A checkpoint of a scope goes on in another process."""
 
 import os
 import random
@@ -32,7 +32,7 @@ def hashes(seed: str) -> str:
     ).stdout
 
 
-def test_the_rules_of_every_world_have_one_hash_in_every_process() -> None:
+def test_the_rules_of_every_scope_have_one_hash_in_every_process() -> None:
     assert hashes("1") == hashes("2")
 
 
@@ -69,7 +69,7 @@ def run_and_kill(folder: Path, scope: str, draw: random.Random) -> str:
 
 
 @sample_and_sweep("kills", 3, 20)
-def test_a_world_that_is_killed_again_and_again_counts_the_same(kills, tmp_path: Path) -> None:
+def test_a_scope_that_is_killed_again_and_again_counts_the_same(kills, tmp_path: Path) -> None:
     scope = "race"
     draw = random.Random(21)
     found = scope_named(scope)

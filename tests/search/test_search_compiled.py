@@ -71,9 +71,11 @@ ACK = "AckBelowEnd"
 
 
 def defective() -> Model:
-    """Return FenceCore with its defect, and the law that needs ten steps."""
+    """Return FenceCore with its defect, and the invariant that needs ten steps."""
     model = fencecore(2, 2, 2, has_defect=True)
-    return replace(model, laws=tuple(law for law in model.laws if law.clause == ACK))
+    return replace(
+        model, laws=tuple(invariant for invariant in model.laws if invariant.clause == ACK)
+    )
 
 
 @pytest.mark.slow_except(every=8)
@@ -129,8 +131,8 @@ def drawn(seed, idle=0):
 
     never = (Step(f"idle {number}", "any", (), (), list) for number in range(idle))
     steps = (*never, *map(step, range(16)))
-    law = Law("not_all_twos", "T-1", "", tuple(names), lambda *values: sum(values) < 12)
-    return Model("drawn", dict.fromkeys(names, 0), steps, (law,) * (seed % 2))
+    invariant = Law("not_all_twos", "T-1", "", tuple(names), lambda *values: sum(values) < 12)
+    return Model("drawn", dict.fromkeys(names, 0), steps, (invariant,) * (seed % 2))
 
 
 @pytest.mark.slow_except(every=3)
@@ -170,26 +172,28 @@ def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
     assert report.states == 79_149 < sum(offered) < 0.6 * report.transitions
 
 
-def wide(parts: int, most: int) -> Model:
-    """A model of `parts` counters that rise to `most` in turn, so that a state needs many bits."""
+def wide(variables: int, most: int) -> Model:
+    """A model of `variables` counters that rise to `most` in turn,
+    so that a state needs many bits.
+    """
 
     def up(value: int, gate: int) -> list[Outcome]:
         return [Outcome("up", (value + 1, gate))] if value < most else []
 
     def turn(gate: int) -> list[Outcome]:
-        return [Outcome("turn", (gate + 1,))] if gate < parts - 1 else []
+        return [Outcome("turn", (gate + 1,))] if gate < variables - 1 else []
 
     def at(place: int) -> Step:
         def rule(value: int, gate: int) -> list[Outcome]:
             return up(value, gate) if gate == place else []
 
-        parts = (f"c{place}", "gate")
-        return Step(f"up {place}", "up", parts, parts, rule)
+        variables = (f"c{place}", "gate")
+        return Step(f"up {place}", "up", variables, variables, rule)
 
     return Model(
         name="wide",
-        initial={"gate": 0, **{f"c{place}": 0 for place in range(parts)}},
-        steps=(*map(at, range(parts)), Step("turn", "turn", ("gate",), ("gate",), turn)),
+        initial={"gate": 0, **{f"c{place}": 0 for place in range(variables)}},
+        steps=(*map(at, range(variables)), Step("turn", "turn", ("gate",), ("gate",), turn)),
     )
 
 
@@ -247,7 +251,7 @@ print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
 
 
 @pytest.mark.slow
-def test_a_small_world_needs_no_compiler() -> None:
+def test_a_small_scope_needs_no_compiler() -> None:
     told = subprocess.run(
         [sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True
     )

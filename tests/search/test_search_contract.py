@@ -58,11 +58,11 @@ def still(*_values: object) -> list[Outcome]:
 
 GOAL = Goal("g", ("left",), always)
 COMES = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), always)
-LAW = Law("l", "T-1", "It holds.", ("left",), always)
-STEP_LAW = StepLaw("l", "T-1", "It holds.", frozenset({"swap"}), never)
+INVARIANT = Law("l", "T-1", "It holds.", ("left",), always)
+STEP_INVARIANT = StepLaw("l", "T-1", "It holds.", frozenset({"swap"}), never)
 BROKEN: dict[str, tuple[Model, str]] = {
     "a rule that a step invariant misspells": (
-        counters(step_laws=(replace(STEP_LAW, rule_names=frozenset({"swap", "typo"})),)),
+        counters(step_laws=(replace(STEP_INVARIANT, rule_names=frozenset({"swap", "typo"})),)),
         "the step invariant l checks the rule 'typo', which is not there; the rules are swap, up",
     ),
     "a dead rule": (
@@ -73,13 +73,16 @@ BROKEN: dict[str, tuple[Model, str]] = {
         counters(fair=frozenset({"swap", "typo"})),
         "counters: no step and no rule is called 'typo', yet it is fair",
     ),
-    "two laws": (counters(laws=(LAW, LAW)), "counters: two of its invariants are called 'l'"),
+    "two laws": (
+        counters(laws=(INVARIANT, INVARIANT)),
+        "counters: two of its invariants are called 'l'",
+    ),
     "two step invariants": (
-        counters(step_laws=(STEP_LAW, STEP_LAW)),
+        counters(step_laws=(STEP_INVARIANT, STEP_INVARIANT)),
         "counters: two of its invariants are called 'l'",
     ),
     "an invariant and a step invariant": (
-        counters(laws=(LAW,), step_laws=(STEP_LAW,)),
+        counters(laws=(INVARIANT,), step_laws=(STEP_INVARIANT,)),
         "counters: two of its invariants are called 'l'",
     ),
     "two goals": (counters(goals=(GOAL, GOAL)), "counters: two of its goals are called 'g'"),
@@ -104,7 +107,7 @@ BROKEN: dict[str, tuple[Model, str]] = {
         "step s: the model has no part 'middle'",
     ),
     "a part that an invariant reads": (
-        counters(laws=(replace(LAW, reads=("middle",)),)),
+        counters(laws=(replace(INVARIANT, reads=("middle",)),)),
         "invariant l: the model has no part 'middle'",
     ),
     "a part that a goal reads": (
@@ -150,9 +153,12 @@ def test_every_entry_point_validates_the_names_in_a_model_first(entry: str) -> N
 
 
 def test_the_audit_tells_every_wrong_name_at_once() -> None:
-    laws = (replace(LAW, reads=("middle",)), replace(LAW, name="m", reads=("nowhere",)))
+    invariants = (
+        replace(INVARIANT, reads=("middle",)),
+        replace(INVARIANT, name="m", reads=("nowhere",)),
+    )
 
-    found = audit(counters(laws=laws, expected_dead=frozenset({"typo"})))
+    found = audit(counters(laws=invariants, expected_dead=frozenset({"typo"})))
 
     assert [each.who for each in found] == ["invariant l", "invariant m", "counters"]
 
@@ -160,7 +166,7 @@ def test_the_audit_tells_every_wrong_name_at_once() -> None:
 @pytest.mark.slow_except(every=5)
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name)
-def test_a_known_world_keeps_the_contract(scope: Scope) -> None:
+def test_a_known_scope_keeps_the_contract(scope: Scope) -> None:
     check_contract(scope.build())
 
 
@@ -232,13 +238,13 @@ RAW: dict[str, tuple[Model, str, str]] = {
         "the value of right .*LookupError: no comparison",
     ),
     "an invariant": (
-        counters(laws=(replace(LAW, holds=leaving),)),
+        counters(laws=(replace(INVARIANT, holds=leaving),)),
         "the invariant l",
         "raises SystemExit: 3",
     ),
     "a rule": (with_rule(leaving), "step s", "raises SystemExit: 3"),
     "a step invariant": (
-        counters(step_laws=(replace(STEP_LAW, holds=leaving),)),
+        counters(step_laws=(replace(STEP_INVARIANT, holds=leaving),)),
         "the step invariant l",
         "raises SystemExit on swap: 3",
     ),
@@ -303,7 +309,7 @@ def test_a_keyboard_interrupt_is_not_reported_as_a_model_error() -> None:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        search(counters(laws=(replace(LAW, holds=interrupted),)))
+        search(counters(laws=(replace(INVARIANT, holds=interrupted),)))
 
 
 def hungry(most: int, left: int) -> list[Outcome]:
@@ -328,7 +334,7 @@ def test_a_search_that_uses_up_the_memory_is_unfinished(options: Options, most: 
     report = search(counters(40, steps=steps, laws=(below(99),)), options=options)
 
     assert (report.verdict, report.stopped_by) == ("unfinished", "memory")
-    assert [law.verdict for law in report.laws] == ["unfinished"]
+    assert [invariant.verdict for invariant in report.laws] == ["unfinished"]
     assert (report.states > 1) == (most > 0)
 
 
@@ -364,10 +370,10 @@ def test_a_system_that_grants_no_more_memory_ends_a_search_unfinished() -> None:
     assert searched_with_address_space(1 << 20).startswith("unfinished memory ")
 
 
-def test_a_law_that_uses_up_the_memory_late_ends_either_engine_unfinished() -> None:
-    law = replace(LAW, holds=lambda left: bool(hungry(30, left)))
+def test_an_invariant_that_uses_up_the_memory_late_ends_either_engine_unfinished() -> None:
+    invariant = replace(INVARIANT, holds=lambda left: bool(hungry(30, left)))
     reports = [
-        search(counters(40, laws=(law,)), options=Options(engine=engine, plain_states=20))
+        search(counters(40, laws=(invariant,)), options=Options(engine=engine, plain_states=20))
         for engine in ("plain", "compiled")
     ]
 
@@ -375,10 +381,10 @@ def test_a_law_that_uses_up_the_memory_late_ends_either_engine_unfinished() -> N
     assert {each.stopped_by for each in reports} == {"memory"}
 
 
-def test_a_law_that_is_broken_before_the_memory_is_used_up_stays_broken() -> None:
+def test_an_invariant_that_is_broken_before_the_memory_is_used_up_stays_broken() -> None:
     steps = (*counters().steps, Step("s", "r", ("left",), ("left",), partial(hungry, 1)))
 
-    report = search(counters(steps=steps, step_laws=(replace(STEP_LAW, holds=never),)))
+    report = search(counters(steps=steps, step_laws=(replace(STEP_INVARIANT, holds=never),)))
 
     assert report.verdict == "broken"
     assert report.trace is not None
@@ -402,7 +408,7 @@ def test_a_limit_of_states_ends_a_search_that_has_more_of_them() -> None:
     whole = search(counters(40))
 
     cut = search(counters(40), max_states=whole.states - 1)
-    uncut = search(counters(40), max_states=whole.states)
+    lossy = search(counters(40), max_states=whole.states)
 
-    assert (cut.verdict, uncut.verdict) == ("unfinished", "holds")
+    assert (cut.verdict, lossy.verdict) == ("unfinished", "holds")
     assert cut.states >= whole.states

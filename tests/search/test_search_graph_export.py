@@ -69,7 +69,7 @@ def test_a_slice_by_depth_leaves_the_later_states_out() -> None:
 
 def test_a_slice_by_a_predicate_keeps_the_edges_between_its_states() -> None:
     graph = subgraph_where(
-        reachable_graph(counters()), lambda parts: parts["left"] == parts["right"]
+        reachable_graph(counters()), lambda variables: variables["left"] == variables["right"]
     )
 
     assert [dict(node.parts)["left"] for node in graph.nodes] == [0, 1, 2, 3]
@@ -139,7 +139,7 @@ def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
     assert edges_of(minimised) == [(0, 1, "the letter arrives")]
 
 
-def test_a_view_of_a_part_that_is_not_there_is_refused(golden) -> None:
+def test_a_view_of_a_variable_that_is_not_there_is_refused(golden) -> None:
     with golden.raises("graph", ModelError, "'sender'"):
         project_graph(reachable_graph(relay()), ["sender"])
 
@@ -247,7 +247,7 @@ def test_dot_names_every_node_and_edge_and_marks_the_initial_state() -> None:
     )
 
 
-def test_dot_shows_many_parts_in_a_tooltip_and_quotes_what_it_must() -> None:
+def test_dot_shows_many_variables_in_a_tooltip_and_quotes_what_it_must() -> None:
     model = counters(initial={"left": 0, "right": 0, **{f'a "{n}"\\': "x\ny" for n in range(9)}})
 
     text = as_dot(reachable_graph(model, max_depth=0))

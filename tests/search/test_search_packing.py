@@ -10,7 +10,7 @@ COUNTS = st.lists(st.integers(min_value=1, max_value=5000), min_size=1, max_size
 
 
 def fields(layout: BitLayout) -> list[tuple[int, range]]:
-    """Return the word and the bits of each part."""
+    """Return the word and the bits of each variable."""
     return [
         (word, range(shift, shift + width))
         for word, shift, width in zip(layout.word, layout.shift, layout.width, strict=True)
@@ -35,12 +35,12 @@ def test_no_two_variables_share_a_bit_and_the_highest_bit_is_reserved(counts: li
 def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.DataObject) -> None:
     layout = layout_for(counts)
     ids = tuple(random.randrange(count) for count in counts)
-    parts = range(len(counts))
+    variables = range(len(counts))
 
     row = layout.pack_state(ids)
 
-    assert layout.unpack_ids(parts, row) == ids
-    assert layout.unpack_ids(parts, layout.pack_ids(parts, ids)) == ids
+    assert layout.unpack_ids(variables, row) == ids
+    assert layout.unpack_ids(variables, layout.pack_ids(variables, ids)) == ids
     assert row[0] >> 63 == 1
     assert all(0 <= word < 1 << 64 for word in row)
 
@@ -53,6 +53,6 @@ def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
     assert layout.mask([1]) == [0b11100]
 
 
-@pytest.mark.parametrize(("parts", "words"), [(56, 1), (57, 2), (120, 2), (121, 3)])
-def test_a_row_has_no_more_words_than_its_parts_need(parts: int, words: int) -> None:
-    assert layout_for([2] * parts).words == words
+@pytest.mark.parametrize(("variables", "words"), [(56, 1), (57, 2), (120, 2), (121, 3)])
+def test_a_row_has_no_more_words_than_its_variables_need(variables: int, words: int) -> None:
+    assert layout_for([2] * variables).words == words

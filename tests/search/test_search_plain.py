@@ -55,7 +55,7 @@ def test_the_trace_is_a_shortest_one_and_the_first_in_the_order_of_the_steps() -
     assert [move.step for move in report.trace.moves] == ["right up", "right up"]
 
 
-def test_a_law_that_the_initial_state_breaks_needs_no_step(golden) -> None:
+def test_an_invariant_that_the_initial_state_breaks_needs_no_step(golden) -> None:
     report = search(counters(laws=(below(0),)))
 
     assert report.trace is not None
@@ -69,10 +69,10 @@ def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
     return dict(before) != {"left": 2, "right": 0}
 
 
-def test_a_step_law_is_broken_by_the_last_step_of_its_trace() -> None:
-    law = StepLaw("no_swap", "T-2", "Two and none stay.", frozenset({"swap"}), no_swap_of_two)
+def test_a_step_invariant_is_broken_by_the_last_step_of_its_trace() -> None:
+    invariant = StepLaw("no_swap", "T-2", "Two and none stay.", frozenset({"swap"}), no_swap_of_two)
 
-    report = search(counters(step_laws=(law,)))
+    report = search(counters(step_laws=(invariant,)))
 
     assert report.trace is not None
     assert [move.step for move in report.trace.moves] == ["left up", "left up", "swap"]
@@ -164,28 +164,28 @@ def test_a_model_that_breaks_its_contract_is_refused_by_the_name_of_the_step(
         search(model)
 
 
-def test_a_law_that_raises_is_named() -> None:
-    law = Law("odd", "T-3", "Odd.", ("left",), lambda left: bool(1 // left))
+def test_an_invariant_that_raises_is_named() -> None:
+    invariant = Law("odd", "T-3", "Odd.", ("left",), lambda left: bool(1 // left))
 
     with pytest.raises(ModelError, match="the invariant odd raises ZeroDivisionError"):
-        search(counters(laws=(law,)))
+        search(counters(laws=(invariant,)))
 
 
 def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> None:
-    law = below(2)
-    trace = search(counters(laws=(law,))).trace
+    invariant = below(2)
+    trace = search(counters(laws=(invariant,))).trace
     assert trace is not None
     first = trace.moves[0]
     forged = Move(first.step, first.label, {**first.parts, "left": 3})
 
     with golden.raises("check", InternalError):
         confirm_violation(
-            counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), law
+            counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), invariant
         )
     with golden.raises("check", InternalError, "below_2"):
-        confirm_violation(counters(), Trace(trace.initial, trace.moves[:1], trace.law), law)
+        confirm_violation(counters(), Trace(trace.initial, trace.moves[:1], trace.law), invariant)
     with golden.raises("check", InternalError):
-        confirm_violation(counters(), Trace(first.parts, trace.moves[1:], trace.law), law)
+        confirm_violation(counters(), Trace(first.parts, trace.moves[1:], trace.law), invariant)
 
 
 def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:

@@ -31,8 +31,8 @@ def told(report: Report) -> str:
 
 
 def verdicts(report: Report) -> dict[str, str]:
-    """Return the verdict of each law."""
-    return {law.name: law.verdict for law in report.laws}
+    """Return the verdict of each invariant."""
+    return {invariant.name: invariant.verdict for invariant in report.laws}
 
 
 @pytest.mark.parametrize("losses", [0, 1, 3])
@@ -187,7 +187,7 @@ def test_a_state_that_steps_only_lead_back_to_is_a_dead_end() -> None:
     assert "4. 0 goes up" in told(search(replace(model, accepting=nowhere)))
 
 
-def test_progress_is_not_judged_where_a_law_is_broken_or_the_search_is_cut() -> None:
+def test_progress_is_not_judged_where_an_invariant_is_broken_or_the_search_is_cut() -> None:
     goal = relay().progress[0]
     broken = search(
         counters(laws=(below(2),), progress=(replace(goal, reads=("left",)),), fair=frozenset())
@@ -331,11 +331,11 @@ def test_liveness_verdicts_on_random_graphs_match_a_brute_force_check(seed: int)
 
     found = check_progress(model)
 
-    assert [finding.law.verdict == "broken" for finding in found] == [
+    assert [finding.invariant.verdict == "broken" for finding in found] == [
         is_broken(model, goal) for goal in model.progress
     ]
     assert [finding.trace is not None for finding in found] == [
-        finding.law.verdict == "broken" for finding in found
+        finding.invariant.verdict == "broken" for finding in found
     ]
 
 

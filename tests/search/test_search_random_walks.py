@@ -30,9 +30,11 @@ def steps_of(report: WalkReport) -> list[str]:
     return [move.step for move in report.trace.moves]
 
 
-def climbing(law: Law) -> Model:
-    """Return two counters that never swap, with a law: only one way leads to a high count."""
-    return counters(most=30, steps=counters(most=30).steps[:2], laws=(law,))
+def climbing(invariant: Law) -> Model:
+    """Return two counters that never swap, with an invariant:
+    only one way leads to a high count.
+    """
+    return counters(most=30, steps=counters(most=30).steps[:2], laws=(invariant,))
 
 
 def test_walks_take_as_many_steps_as_they_are_given() -> None:
@@ -48,7 +50,7 @@ def test_a_walk_ends_where_no_step_can_be_taken() -> None:
     assert (report.walks, report.steps, report.rests) == (5, 10, 5)
 
 
-def test_a_walk_that_breaks_a_law_is_shrunk_to_a_shortest_run() -> None:
+def test_a_walk_that_breaks_an_invariant_is_shrunk_to_a_shortest_run() -> None:
     report = simulate(climbing(below(5)), steps=10_000)
 
     assert report.verdict == "broken"
@@ -62,10 +64,10 @@ def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
     return dict(before) != {"left": 2, "right": 0}
 
 
-def test_a_walk_that_breaks_a_step_law_is_shrunk_to_its_last_step() -> None:
-    law = StepLaw("no_swap", "T-2", "Two and none stay.", frozenset({"swap"}), no_swap_of_two)
+def test_a_walk_that_breaks_a_step_invariant_is_shrunk_to_its_last_step() -> None:
+    invariant = StepLaw("no_swap", "T-2", "Two and none stay.", frozenset({"swap"}), no_swap_of_two)
 
-    report = simulate(counters(step_laws=(law,)))
+    report = simulate(counters(step_laws=(invariant,)))
 
     assert report.broken is not None
     assert report.broken.name == "no_swap"
@@ -99,12 +101,12 @@ def test_no_single_move_of_a_shrunk_run_can_be_left_out() -> None:
     model = fencecore(2, 2, 2, has_defect=True)
     report = simulate(model, walks=200, steps=500, seed=3)
     assert report.broken is not None
-    law = next(law for law in model.laws if law.name == report.broken.name)
+    invariant = next(invariant for invariant in model.laws if invariant.name == report.broken.name)
     sentry = WalkMonitor(Tables(model))
     names = [step.name for step in model.steps]
     run = _choices(model, sentry, report)
 
-    again = WalkShrinker(sentry, law).shrink(run)
+    again = WalkShrinker(sentry, invariant).shrink(run)
 
     assert [names[step] for step, _ in again] == steps_of(report)
 

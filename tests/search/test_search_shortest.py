@@ -22,7 +22,7 @@ def steps_of(traces: tuple[Trace, ...]) -> list[list[str]]:
     return [[move.step for move in trace.moves] for trace in traces]
 
 
-def test_every_shortest_way_to_a_broken_law_is_found_in_the_order_of_the_steps() -> None:
+def test_every_shortest_way_to_a_broken_invariant_is_found_in_the_order_of_the_steps() -> None:
     model = counters(laws=(below(2),))
 
     found = all_shortest_traces(model, first_of(search(model).trace), 10)
@@ -31,8 +31,10 @@ def test_every_shortest_way_to_a_broken_law_is_found_in_the_order_of_the_steps()
 
 
 def test_shortest_traces_to_the_same_state_are_listed_separately() -> None:
-    law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
-    model = counters(laws=(law,))
+    invariant = replace(
+        below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2
+    )
+    model = counters(laws=(invariant,))
 
     found = all_shortest_traces(model, first_of(search(model).trace), 10)
 
@@ -46,8 +48,10 @@ def test_shortest_traces_to_the_same_state_are_listed_separately() -> None:
 
 
 def test_the_number_of_shortest_traces_is_limited_as_requested() -> None:
-    law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
-    model = counters(laws=(law,))
+    invariant = replace(
+        below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2
+    )
+    model = counters(laws=(invariant,))
     trace = first_of(search(model).trace)
 
     assert (
@@ -61,16 +65,16 @@ def one_sided(_step: Step, before: Parts, _after: Parts) -> bool:
     return {before["left"], before["right"]} != {0, 1}
 
 
-def test_a_step_law_is_broken_by_each_last_step_that_breaks_it() -> None:
-    law = StepLaw("even", "T-2", "Only equals swap.", frozenset({"swap"}), one_sided)
-    model = counters(step_laws=(law,))
+def test_a_step_invariant_is_broken_by_each_last_step_that_breaks_it() -> None:
+    invariant = StepLaw("even", "T-2", "Only equals swap.", frozenset({"swap"}), one_sided)
+    model = counters(step_laws=(invariant,))
 
     found = all_shortest_traces(model, first_of(search(model).trace), 10)
 
     assert steps_of(found) == [["left up", "swap"], ["right up", "swap"]]
 
 
-def test_a_law_that_the_initial_state_breaks_has_one_counterexample() -> None:
+def test_an_invariant_that_the_initial_state_breaks_has_one_counterexample() -> None:
     model = counters(laws=(below(0),))
     trace = first_of(search(model).trace)
 

@@ -27,17 +27,17 @@ WHOLE = Options(engine="plain")
 REDUCED = Options(symmetry=True)
 
 
-def same(_part: str, value: Hashable) -> Hashable:
+def same(_variable: str, value: Hashable) -> Hashable:
     """Rename nothing."""
     return value
 
 
-def later(_part: str, value: Hashable) -> Hashable:
+def later(_variable: str, value: Hashable) -> Hashable:
     """An invalid renaming: it adds 1, so repeating it never returns to the original value."""
     return value + 1 if isinstance(value, int) and value else value
 
 
-def turned_about(_part: str, value: Hashable) -> Hashable:
+def turned_about(_variable: str, value: Hashable) -> Hashable:
     """An invalid renaming that swaps the counter values 1 and 2."""
     return {1: 2, 2: 1}.get(value, value) if isinstance(value, int) else value
 
@@ -96,7 +96,7 @@ def test_three_interchangeable_processes_reduce_to_one_state_per_symmetry_class(
 
 
 def ordered(a: int, b: int) -> bool:
-    """Return whether b is not two ahead of a: a law that is itself not symmetric."""
+    """Return whether b is not two ahead of a: an invariant that is itself not symmetric."""
     return b < a + 2
 
 
@@ -114,7 +114,7 @@ def no_third(_step: Step, before: Parts, _after: Parts) -> bool:
     ],
     ids=["fencecore", "law", "step invariant"],
 )
-def test_a_law_that_breaks_anywhere_is_found_with_a_trace_as_short(model: Model) -> None:
+def test_an_invariant_that_breaks_anywhere_is_found_with_a_trace_as_short(model: Model) -> None:
     whole = search(model, options=WHOLE)
 
     reduced = search(model, options=REDUCED)
@@ -138,7 +138,7 @@ def colours(left: str, right: str) -> Symmetry:
     """The symmetry that swaps two colours in all values, and renames no variable."""
     other = {left: right, right: left}
 
-    def renamed(_part: str, value: Hashable) -> Hashable:
+    def renamed(_variable: str, value: Hashable) -> Hashable:
         return other.get(value, value) if isinstance(value, str) else value
 
     return Symmetry(f"{left} and {right}", {}, {}, renamed, other)
@@ -181,11 +181,11 @@ def test_a_symmetry_can_rename_values_without_renaming_variables(engine: Engine)
 
 
 @pytest.mark.parametrize("engine", ["plain", "compiled"])
-def test_a_law_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine) -> None:
-    law = Law("not_green", "T-2", "B is not green.", ("b",), lambda b: b != "green")
+def test_an_invariant_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine) -> None:
+    invariant = Law("not_green", "T-2", "B is not green.", ("b",), lambda b: b != "green")
     options = Options(symmetry=True, engine=engine, plain_states=2)
 
-    report = search(painted(laws=(law,)), options=options)
+    report = search(painted(laws=(invariant,)), options=options)
 
     assert report.trace is not None
     assert [move.step for move in report.trace.moves] == ["dip b"]

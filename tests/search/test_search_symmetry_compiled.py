@@ -50,19 +50,19 @@ def no_third(_step: Step, before: Parts, _after: Parts) -> bool:
     return before["served"] != ("c", "b", "c")
 
 
-LAWS = (Law("ordered", "T-1", "Ordered.", ("served",), ordered),)
+INVARIANTS = (Law("ordered", "T-1", "Ordered.", ("served",), ordered),)
 FAR = (Law("not_far", "T-3", "Not far.", ("a", "c"), lambda a, c: not far(a, c)),)
-STEP_LAWS = (StepLaw("no_third", "T-2", "No third.", frozenset({"leave"}), no_third),)
+STEP_INVARIANTS = (StepLaw("no_third", "T-2", "No third.", frozenset({"leave"}), no_third),)
 GOALS = (Goal("far", ("c", "b"), far), Goal("never", ("a",), lambda a: a == 9))
 BOUNDS = {"rounds": "two rounds"}
 LIMITS = (Limit("rounds", ("b",), lambda b: b == 2),)
 
 BROKEN = [
     fencecore(2, 2, 2, has_defect=True),
-    line(laws=LAWS),
+    line(laws=INVARIANTS),
     line(laws=FAR),
-    line(step_laws=STEP_LAWS),
-    line(laws=(*LAWS, *FAR), step_laws=STEP_LAWS),
+    line(step_laws=STEP_INVARIANTS),
+    line(laws=(*INVARIANTS, *FAR), step_laws=STEP_INVARIANTS),
 ]
 
 
@@ -168,7 +168,7 @@ def test_a_search_up_to_symmetry_goes_on_from_a_checkpoint(tmp_path: Path) -> No
 
 def test_a_trace_up_to_symmetry_is_the_same_after_a_stop(tmp_path: Path) -> None:
     keeping = compiled(plain_states=3, checkpoint=tmp_path, checkpoint_seconds=0.0, resume=True)
-    model = line(3, step_laws=STEP_LAWS)
+    model = line(3, step_laws=STEP_INVARIANTS)
 
     stopped = search(model, max_states=4, options=keeping)
     last = search(model, options=keeping)

@@ -1,4 +1,6 @@
-"""Each conjunct of a law is broken alone by a case made by hand, so that none goes unnoticed."""
+"""Each conjunct of an invariant is broken alone by a case made by hand,
+so that none goes unnoticed.
+"""
 
 from collections.abc import Iterable
 
@@ -7,9 +9,11 @@ import pytest
 from malachi_model.spec.premises import premises
 from tests.support.invariants.all_cases import CASES
 from tests.support.invariants.invariant_cases import Case
-from tests.support.invariants.weakened_invariants import Law, laws, struck
+from tests.support.invariants.weakened_invariants import Invariant, invariants, struck
 
-BY_LAW = {name: [case for case in CASES if case.law.__name__ == name] for name in laws()}
+BY_INVARIANT = {
+    name: [case for case in CASES if case.invariant.__name__ == name] for name in invariants()
+}
 NO_SEGMENT = "a segment that is not listed is sealed by no step: only mypy needs to be told"
 EQUIVALENT: dict[tuple[str, str], str] = {
     ("a_failover_puts_the_holder_first", "or segment is None"): NO_SEGMENT,
@@ -42,14 +46,14 @@ EQUIVALENT: dict[tuple[str, str], str] = {
 
 def title(case: Case) -> str:
     """The pytest id of an example: its invariant, and the conjunct that it violates."""
-    return f"{case.law.__name__}-{case.broken or 'holds'}"
+    return f"{case.invariant.__name__}-{case.broken or 'holds'}"
 
 
-def is_noticed(law: Law, cases: Iterable[Case]) -> bool:
+def is_noticed(invariant: Invariant, cases: Iterable[Case]) -> bool:
     """Whether a mutated invariant gives the wrong verdict on some example, or raises."""
     for case in cases:
         try:
-            if case.holds(law) is bool(case.broken):
+            if case.holds(invariant) is bool(case.broken):
                 return True
         except (AttributeError, IndexError, KeyError, NameError, TypeError, ValueError):
             return True
@@ -59,30 +63,30 @@ def is_noticed(law: Law, cases: Iterable[Case]) -> bool:
 @pytest.mark.parametrize("case", CASES, ids=title)
 def test_violating_any_single_conjunct_violates_the_invariant(case: Case) -> None:
     """[ROL-8, PRD-31, RNG-8, RFR-2, ROL-18, RDG-20, RFR-12, PLC-10, RFR-23] And holds beside it."""
-    assert case.holds(case.law) is not bool(case.broken)
+    assert case.holds(case.invariant) is not bool(case.broken)
 
 
 def test_removing_any_operand_of_an_invariant_fails_some_example() -> None:
     """Of each `and` and `or` and of each chain of comparisons, but for what changes nothing."""
     unnoticed = {
         (name, what)
-        for name, law in laws().items()
-        for what, less in struck(law)
-        if not is_noticed(less, BY_LAW[name])
+        for name, invariant in invariants().items()
+        for what, less in struck(invariant)
+        if not is_noticed(less, BY_INVARIANT[name])
     }
 
     assert unnoticed == set(EQUIVALENT)
 
 
 def test_an_invariant_is_violated_only_where_its_precondition_holds() -> None:
-    """Of every case that breaks it, it says that it speaks."""
+    """Of every case that breaks it, its precondition is met."""
     known = premises()
 
     silent = [
         title(case)
         for case in CASES
-        if case.broken and case.law.__name__ in known
-        if not known[case.law.__name__](*case.values, **case.named)
+        if case.broken and case.invariant.__name__ in known
+        if not known[case.invariant.__name__](*case.values, **case.named)
     ]
 
     assert silent == []

@@ -22,12 +22,12 @@ from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
 from malachi_model.spec import laws
 from malachi_model.spec.clauses import clause_of
-from malachi_model.spec.laws import placing as placing_laws
-from malachi_model.spec.laws import producing as producing_laws
-from malachi_model.spec.laws import ranges as range_laws
-from malachi_model.spec.laws import recovering as recovering_laws
-from malachi_model.spec.laws import refreshing as refreshing_laws
-from malachi_model.spec.laws import rolling as rolling_laws
+from malachi_model.spec.laws import placing as placing_invariants
+from malachi_model.spec.laws import producing as producing_invariants
+from malachi_model.spec.laws import ranges as range_invariants
+from malachi_model.spec.laws import recovering as recovering_invariants
+from malachi_model.spec.laws import refreshing as refreshing_invariants
+from malachi_model.spec.laws import rolling as rolling_invariants
 from malachi_model.spec.premises import is_tempting
 from tests.support.cases.written_cases import verdict_of
 from tests.support.searches.shared_searches import report_of
@@ -37,7 +37,9 @@ COUNTED = [scope for scope in SCOPES if scope.is_counted]
 
 def names_of(model: Model) -> set[str]:
     """The names of a model's state invariants and step invariants."""
-    return {law.name for law in model.laws} | {law.name for law in model.step_laws}
+    return {invariant.name for invariant in model.laws} | {
+        invariant.name for invariant in model.step_laws
+    }
 
 
 @pytest.mark.slow_except(every=11)
@@ -52,10 +54,10 @@ def test_each_unnumbered_defect_is_caught_by_its_invariant(change: Defect) -> No
     assert report.trace.law.name == change.caught_by
 
 
-def test_every_fault_is_recorded_in_the_world_of_a_counted_scope() -> None:
-    """`bench.detection.defects_in_raft` searches each in the counted scope of that world."""
-    worlds = {parse_name(scope.name).world for scope in COUNTED}
-    default = {each.name for each in SCOPES if parse_name(each.name).world in worlds}
+def test_every_defect_is_recorded_in_a_variant_of_a_counted_scope() -> None:
+    """`bench.detection.defects_in_raft` searches each in the counted variant of that scope."""
+    bases = {parse_name(scope.name).base for scope in COUNTED}
+    default = {each.name for each in SCOPES if parse_name(each.name).base in bases}
 
     elsewhere = {defect.name for defect in DEFECTS if defect.scope not in default}
 
@@ -65,8 +67,13 @@ def test_every_fault_is_recorded_in_the_world_of_a_counted_scope() -> None:
 
 
 @pytest.mark.slow
-def test_every_law_of_the_counted_scopes_has_a_defect_or_a_mutant() -> None:
-    judging = {law for it in COUNTED for law in names_of(it.build()) if is_claimed(it, law)}
+def test_every_invariant_of_the_counted_scopes_has_a_defect_or_a_mutant() -> None:
+    judging = {
+        invariant
+        for it in COUNTED
+        for invariant in names_of(it.build())
+        if is_claimed(it, invariant)
+    }
 
     broken = {defect.caught_by for defect in DEFECTS} | {change.caught_by for change in UNNUMBERED}
 
@@ -81,15 +88,15 @@ def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
     report = report_of(finding.name)
 
     assert report.trace is not None
-    assert (report.trace.law.name, len(report.trace.moves)) == (finding.law, finding.steps)
+    assert (report.trace.law.name, len(report.trace.moves)) == (finding.invariant, finding.steps)
     assert verdict_of(report.trace, Setup(finding.scope, finding=finding.name)) == "as expected"
 
 
 def test_every_plausible_but_false_invariant_has_a_finding() -> None:
-    tempting = {name for name, law in all_invariants().items() if is_tempting(law)}
+    tempting = {name for name, invariant in all_invariants().items() if is_tempting(invariant)}
 
     assert len(tempting) > 10
-    assert tempting <= {finding.law for finding in FINDINGS}
+    assert tempting <= {finding.invariant for finding in FINDINGS}
 
 
 def test_a_finding_is_found_by_its_name_and_by_its_title() -> None:
@@ -100,15 +107,22 @@ def test_a_finding_is_found_by_its_name_and_by_its_title() -> None:
 
 @pytest.mark.parametrize(
     "chapter",
-    [range_laws, placing_laws, producing_laws, rolling_laws, recovering_laws, refreshing_laws],
+    [
+        range_invariants,
+        placing_invariants,
+        producing_invariants,
+        rolling_invariants,
+        recovering_invariants,
+        refreshing_invariants,
+    ],
 )
-def test_each_law_cites_a_clause_that_is_written_and_the_property_it_keeps(
+def test_each_invariant_cites_a_rule_that_is_written_and_the_property_it_keeps(
     chapter: object,
 ) -> None:
     cited = re.findall(r'"""\[([A-Z]+-\d+)\] [^"]*?\(([SP]\d+[^)]*)\)', _source(chapter))
 
     assert cited
-    assert all(clause_of(clause).sentence for clause, _ in cited)
+    assert all(clause_of(rule_id).sentence for rule_id, _ in cited)
 
 
 def _source(chapter: object) -> str:

@@ -32,7 +32,7 @@ def all_tests():
 
 
 EXISTS = {
-    "clauses": clause_of,
+    "rules": clause_of,
     "findings": finding_named,
     "defects": defect_named,
     "deviations": lambda name: name in {each.name for each in known_deviations().kinds},
@@ -41,8 +41,8 @@ EXISTS = {
     "tests": lambda name: name in all_tests(),
 }
 NEEDS = {
-    "clause": "clauses",
-    "reference": "clauses",
+    "rule": "rules",
+    "reference": "rules",
     "deviation": "deviations",
     "finding": "findings",
 }
@@ -64,7 +64,7 @@ def test_every_statement_that_the_audit_marked_is_listed_once():
 def test_each_decision_on_a_statement_cites_existing_rules_and_tests(statement):
     assert statement.keys() - EXISTS.keys() == WORDS
     assert statement["function"] in FUNCTIONS
-    assert all(statement[key] for key in (*WORDS, "clauses", "tests", NEEDS[statement["decision"]]))
+    assert all(statement[key] for key in (*WORDS, "rules", "tests", NEEDS[statement["decision"]]))
     assert [
         name
         for key, exists in EXISTS.items()

@@ -37,7 +37,7 @@ PREFIXES = {
     "target": "TGT",
 }
 RETIRED = (("ROL", 45),)
-"""Clauses that were taken out; their numbers are never given again."""
+"""Rules that were taken out; their numbers are never given again."""
 CITATION = re.compile(rf"\b(?:{'|'.join(PREFIXES.values())})-\d+\b")
 FUNCTIONS = frozenset(traceability.FUNCTIONS)
 NEIGHBOURS = frozenset(
@@ -74,9 +74,9 @@ def cited_in(folder: str) -> Iterator[tuple[str, Path]]:
                 yield citation, path.relative_to(HOUSE)
 
 
-def test_every_chapter_numbers_its_own_clauses_without_a_gap() -> None:
+def test_every_chapter_numbers_its_own_rules_without_a_gap() -> None:
     for chapter, prefix in PREFIXES.items():
-        written = {clause.id for clause in clauses() if clause.chapter == chapter}
+        written = {spec_rule.id for spec_rule in clauses() if spec_rule.chapter == chapter}
         retired = {f"{prefix}-{number}" for kind, number in RETIRED if kind == prefix}
 
         expected = {f"{prefix}-{number + 1}" for number in range(len(written) + len(retired))}
@@ -85,61 +85,67 @@ def test_every_chapter_numbers_its_own_clauses_without_a_gap() -> None:
 
 
 def test_no_id_is_given_twice() -> None:
-    counts = Counter(clause.id for clause in clauses())
+    counts = Counter(spec_rule.id for spec_rule in clauses())
 
-    assert [clause_id for clause_id, count in counts.items() if count > 1] == []
-
-
-def test_a_clause_is_one_sentence() -> None:
-    ends = {clause.id: re.findall(r"[.!?](?=\s|$)", clause.sentence) for clause in clauses()}
-
-    assert [clause_id for clause_id, found in ends.items() if found != ["."]] == []
-    assert [clause.id for clause in clauses() if not clause.sentence.endswith(".")] == []
+    assert [rule_id for rule_id, count in counts.items() if count > 1] == []
 
 
-def test_a_clause_states_and_does_not_demand() -> None:
+def test_a_rule_is_one_sentence() -> None:
+    ends = {
+        spec_rule.id: re.findall(r"[.!?](?=\s|$)", spec_rule.sentence) for spec_rule in clauses()
+    }
+
+    assert [rule_id for rule_id, found in ends.items() if found != ["."]] == []
+    assert [spec_rule.id for spec_rule in clauses() if not spec_rule.sentence.endswith(".")] == []
+
+
+def test_a_rule_states_and_does_not_demand() -> None:
     demand = re.compile(r"\b(?:must|shall|should|ought)\b")
 
-    assert [clause.id for clause in clauses() if demand.search(clause.sentence)] == []
+    assert [spec_rule.id for spec_rule in clauses() if demand.search(spec_rule.sentence)] == []
 
 
 def test_a_title_is_a_phrase_and_no_sentence() -> None:
-    assert [clause.id for clause in clauses() if not re.fullmatch(r".*\w", clause.title)] == []
+    assert [
+        spec_rule.id for spec_rule in clauses() if not re.fullmatch(r".*\w", spec_rule.title)
+    ] == []
 
 
 @pytest.mark.parametrize("folder", ["spec", "reference", "checker", "testbed", "tests"])
-def test_every_clause_that_is_cited_is_written(folder: str) -> None:
-    written = {clause.id for clause in clauses()}
+def test_every_rule_that_is_cited_is_written(folder: str) -> None:
+    written = {spec_rule.id for spec_rule in clauses()}
 
     missing = [f"{citation} in {path}" for citation, path in cited_in(folder)]
 
     assert [place for place in missing if place.split()[0] not in written] == []
 
 
-def test_a_function_cites_clauses_that_speak_of_it() -> None:
+def test_a_function_cites_rules_that_speak_of_it() -> None:
     foreign = [
-        f"{clause_id} at {function.name} in {path.name}"
+        f"{rule_id} at {function.name} in {path.name}"
         for path in sorted((HOUSE / "reference").glob("*.py"))
         for function in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(function, ast.FunctionDef) and function.name in FUNCTIONS | NEIGHBOURS
-        for clause_id in CITATION.findall(ast.get_docstring(function) or "")
-        if function.name not in clause_of(clause_id).functions + clause_of(clause_id).commands
+        for rule_id in CITATION.findall(ast.get_docstring(function) or "")
+        if function.name not in clause_of(rule_id).functions + clause_of(rule_id).commands
     ]
 
     assert foreign == []
 
 
-def test_a_repair_and_the_clauses_that_it_replaces_name_each_other() -> None:
+def test_a_repair_and_the_rules_that_it_replaces_name_each_other() -> None:
     marked = {
-        (repair, clause.id)
-        for clause in clauses()
-        for listed in re.findall(r"With the repairs, this rule is replaced by ([^:]+):", clause.why)
+        (repair, spec_rule.id)
+        for spec_rule in clauses()
+        for listed in re.findall(
+            r"With the repairs, this rule is replaced by ([^:]+):", spec_rule.why
+        )
         for repair in re.findall(r"REP-\d+", listed)
     }
     named = {
-        (clause.id, replaced)
-        for clause in clauses()
-        for listed in re.findall(r"(?m)^It replaces (.*)", clause.why)
+        (spec_rule.id, replaced)
+        for spec_rule in clauses()
+        for listed in re.findall(r"(?m)^It replaces (.*)", spec_rule.why)
         for replaced in CITATION.findall(listed)
     }
 
@@ -148,14 +154,14 @@ def test_a_repair_and_the_clauses_that_it_replaces_name_each_other() -> None:
 
 
 def test_every_function_of_the_frontend_is_covered() -> None:
-    covered = {name for clause in clauses() for name in clause.functions}
+    covered = {name for spec_rule in clauses() for name in spec_rule.functions}
 
     assert sorted(FUNCTIONS - covered) == []
     assert sorted(covered - FUNCTIONS - NEIGHBOURS) == []
 
 
 def test_every_property_is_covered() -> None:
-    covered = {name for clause in clauses() for name in clause.properties}
+    covered = {name for spec_rule in clauses() for name in spec_rule.properties}
 
     assert sorted(PROPERTIES ^ covered) == []
 
@@ -167,21 +173,21 @@ def test_every_property_is_told_once() -> None:
 
 
 def test_every_command_is_covered() -> None:
-    covered = {name for clause in clauses() for name in clause.commands}
+    covered = {name for spec_rule in clauses() for name in spec_rule.commands}
     tags = {command.tag for command in get_args(Command)} - {OtherCommand.tag}
 
     assert sorted(tags ^ covered) == []
 
 
 def test_every_refusal_is_covered() -> None:
-    covered = {name for clause in clauses() for name in clause.replies}
+    covered = {name for spec_rule in clauses() for name in spec_rule.replies}
 
     assert Unavailable.name in refusal_names()
     assert sorted(set(refusal_names()) - covered) == []
     assert sorted(covered - set(refusal_names()) - {"eof"}) == []
 
 
-def test_a_clause_is_read_with_all_its_parts() -> None:
+def test_a_rule_is_read_with_all_its_parts() -> None:
     text = (
         "# A chapter\n\nWords.\n\n### XYZ-1 Do it\n\nIt is\ndone.\n\nFor one.\n\nFor two.\n\n"
         "Functions: read, open. Replies: eof. Properties: S1, P2.\n\n## On\n\n### XYZ-2 No\n\nNo."
@@ -204,15 +210,15 @@ def test_a_clause_is_read_with_all_its_parts() -> None:
     assert second == Clause("XYZ-2", "No", "No.", "", (), (), (), (), "chapter", "chapter")
 
 
-def test_a_list_in_a_clause_keeps_a_line_for_each_item() -> None:
+def test_a_list_in_a_rule_keeps_a_line_for_each_item() -> None:
     text = "### XYZ-1 Do it\n\nIt is done.\n\n1. First\n   this.\n2. Then that.\n\n- One.\n- Two."
 
-    (clause,) = clauses_of("chapter", text)
+    (rule_id,) = clauses_of("chapter", text)
 
-    assert clause.why == "1. First this.\n2. Then that.\n\n- One.\n- Two."
+    assert rule_id.why == "1. First this.\n2. Then that.\n\n- One.\n- Two."
 
 
-def test_a_message_quotes_a_clause_by_its_id() -> None:
+def test_a_message_quotes_a_rule_by_its_id() -> None:
     sentence = sentence_of("ROL-4")
 
     assert sentence == clause_of("ROL-4").sentence

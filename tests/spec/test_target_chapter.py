@@ -6,7 +6,7 @@ from typing import get_args
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.target.playing import liveness
 from malachi_model.checker.report.lookup.spec_lookup import find
 from malachi_model.reference.hashing import phash2
@@ -55,7 +55,7 @@ def test_each_page_of_the_chapter_is_read_and_its_first_page_links_to_it():
 def test_the_chapter_and_each_of_its_pages_can_be_looked_up():
     assert find(TARGET).text == TEXT
     assert find("target/closing").text == page("target/closing")
-    assert [clause.id for clause in find("target/closing").clauses] == ["TGT-18", "TGT-19"]
+    assert [spec_rule.id for spec_rule in find("target/closing").clauses] == ["TGT-18", "TGT-19"]
 
 
 @pytest.mark.parametrize("role", [Store, Vnode, Frontend, Coordinator])
@@ -102,7 +102,7 @@ def test_each_operation_is_listed_with_its_fields():
     assert listed == {kind.__name__: field_names(kind) for kind in get_args(messages.Operation)}
 
 
-def test_each_message_is_named_in_a_clause():
+def test_each_message_is_named_in_a_rule():
     rules = " ".join(f"{it.sentence} {it.why}" for it in clauses() if it.chapter == TARGET)
 
     unnamed = {kind.__name__ for kind in get_args(messages.Message)} - set(names(rules))
@@ -141,4 +141,8 @@ def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
 def test_each_known_bug_of_malachi_is_closed_by_a_difference():
     closed = {name for row in table("in Malachi") for name in names(row[2])}
 
-    assert set(BUGS) <= closed <= {*BUGS, *(hole.name for hole in HOLES)}
+    assert (
+        set(BUGS)
+        <= closed
+        <= {*BUGS, *(protocol_bug.name for protocol_bug in RANKED_PROTOCOL_BUGS)}
+    )

@@ -375,7 +375,7 @@ def prepare_replay(asked: RoleOptions, name: str, failure: Failure) -> str:
         # A case needs a step, and a program can fail while the cluster is formed.
         run = replace(failure.run, script=failure.run.script or (Elapse(1),))
         case = case_of_run(run, Heading(stem, printable(failure.title)))
-        # The breach is the program's, so the case must not expect it of the reference.
+        # The violation is the program's, so the case must not expect it of the reference.
         path = save_case_file(asked.save, stem, case_to_toml(replace(case, breaks=None)))
         save_logs(path, failure)
         selection = ["--scenarios", str(path)]
@@ -442,7 +442,7 @@ def junit_report(role: str, results: Results, conclusion: Conclusion) -> str:
 
 
 def markdown_report(conclusion: Conclusion, report: Sequence[str]) -> str:
-    """Return the page for a CI job. Of a long report it has the end, which names the breach."""
+    """Return the page for a CI job. Of a long report it has the end, which names the violation."""
     page = [f"## Conformance: {conclusion.verdict}", "", ci_formats.markdown_verdict(conclusion)]
     if len(report) > PAGE_LINES:
         page += ["", f"The job's log has {counted(len(report) - PAGE_LINES, 'earlier line')}."]

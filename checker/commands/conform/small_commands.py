@@ -153,10 +153,12 @@ def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: boo
         return print_catching_scenarios()
     if wrong:
         for broker in FAULTY_BROKERS:
-            hole = (
-                (f": the reference itself, with the known bug {broker.hole}") if broker.hole else ""
+            bug = (
+                (f": the reference itself, with the known bug {broker.protocol_bug}")
+                if broker.protocol_bug
+                else ""
             )
-            say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){hole}")
+            say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){bug}")
         return Exit.OK
     if is_covered:
         for kind in measure_coverage(shipped_scenarios()):
@@ -164,8 +166,8 @@ def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: boo
                 say(line)
         return Exit.OK
     for scenario in shipped_scenarios():
-        clauses = ", ".join(scenario.clauses)
-        say(f"{scenario.id:<60} {'+'.join(scenario.reported_profiles):<18} {clauses}")
+        rule_ids = ", ".join(scenario.clauses)
+        say(f"{scenario.id:<60} {'+'.join(scenario.reported_profiles):<18} {rule_ids}")
     for profile in PROFILES:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
         say(f"{profile}: {', '.join(ops)}")

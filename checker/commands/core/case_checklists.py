@@ -61,7 +61,7 @@ def claim_of_cases(results: Sequence[CaseResult]) -> str:
     violations = [result.breaks for result in results if result.breaks is not None]
     if len(results) == 1:
         if violations:
-            return f"the run violates {violations[0].law}, as the case expects"
+            return f"the run violates {violations[0].invariant}, as the case expects"
         return "the run goes as the case expects"
     claim = "each run goes as its case expects"
     return f"{claim}, including {counted(len(violations), 'violation')}" if violations else claim
@@ -75,7 +75,7 @@ def case_item(name: str, result: CaseResult) -> Item:
         case "undecided":
             return Untested(name, result.why_undecided)
         case "departs":
-            mismatch = result.departures[0]
+            mismatch = result.mismatches[0]
             return Failed(name, f"in step {mismatch.step}, {mismatch.path} is not what it expects")
         case "broken" | "unbroken":
             return Failed(name, unexpected_violation(result))
@@ -87,10 +87,13 @@ def unexpected_violation(result: CaseResult) -> str:
     if result.broken:
         first = result.broken[0]
         where = f"step {first.step}" if first.step else "the initial state"
-        found = f"{where} violates {first.law}"
+        found = f"{where} violates {first.invariant}"
     if result.breaks is None:
         return found
-    return f"{found}, but the case expects step {result.breaks.step} to violate {result.breaks.law}"
+    return (
+        f"{found},"
+        f" but the case expects step {result.breaks.step} to violate {result.breaks.invariant}"
+    )
 
 
 def optional_items(result: CaseResult) -> Iterator[Untested]:
@@ -119,10 +122,10 @@ def protocol_of_case(case: Case) -> str:
         case CallCase():
             return protocol_title("documented")
         case ScopeCase():
-            scope = scope_named(case.world.scope)
+            scope = scope_named(case.setup.scope)
             if scope is not None and scope.is_target:
                 return protocol_title("target")
-            return protocol_title(protocol_adjective(parse_name(case.world.scope).repairs))
+            return protocol_title(protocol_adjective(parse_name(case.setup.scope).repairs))
 
 
 def replay_checklist(result: ReplayResult) -> Checklist:

@@ -9,9 +9,18 @@ import click
 
 from malachi_model.checker.commands.core.findings_fixes import check_fixes
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES, Bug, bug_shown_by
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    RANKED_PROTOCOL_BUGS,
+    Bug,
+    bug_shown_by,
+)
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole, hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ASSUMED,
+    ProtocolBug,
+    protocol_bug_of,
+)
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
@@ -212,14 +221,16 @@ def reproduce_and_show(
     save_pictures(subjects, runs, folder)
     if form == "json":
         content: dict[str, object] = {"gone": searched.missed, "unsearched": searched.unsearched}
-        content |= holes_json(chosen) | bugs_json(chosen, subjects if names else [*BUGS.values()])
+        content |= protocol_bugs_json(chosen) | bugs_json(
+            chosen, subjects if names else [*BUGS.values()]
+        )
         content = {"findings": searched.rows(), **content}
         if items:
             return end_with_json(recorded_checklist(items), "findings", content)
         write_json("findings", content)
         return Exit.OK
     for subject in subjects:
-        show_bug_or_hole(subject, runs, played, is_whole=is_whole)
+        show_any_bug(subject, runs, played, is_whole=is_whole)
     show_findings(names, searched, is_whole=is_whole)
     # A bug without a run in the model is only described, so there is nothing to conclude.
     return end_listing(recorded_checklist(items)) if items else Exit.OK
@@ -245,27 +256,30 @@ def forbid_json(modes: Mapping[str, bool], form: Format) -> None:
 
 
 def save_pictures(
-    named: Sequence[Bug | Hole], runs: Mapping[str, HarmfulRun], folder: Path | None
+    named: Sequence[Bug | ProtocolBug], runs: Mapping[str, HarmfulRun], folder: Path | None
 ) -> None:
     """Write an SVG picture of each named bug's run into `folder`, if a folder is given."""
     for bug in (each for each in named if isinstance(each, Bug)):
-        if folder and bug.hole and (status := status_of(bug.hole)).finding in runs:
+        if folder and bug.protocol_bug and (status := status_of(bug.protocol_bug)).finding in runs:
             picture = run_picture(status, runs[status.finding], bug.title)
             output.replace_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
 
 
-def show_bug_or_hole(
-    subject: Bug | Hole,
+def show_any_bug(
+    subject: Bug | ProtocolBug,
     runs: Mapping[str, HarmfulRun],
     played: Mapping[str, Trace],
     *,
     is_whole: bool,
 ) -> None:
-    """Describe a bug or a hole. For a bug, add its main finding's run or its own, if it has one."""
-    has_findings, is_played = is_whole or isinstance(subject, Hole), subject.name in played
+    """Describe a bug of Malachi or of the protocol.
+
+    For a bug, add its main finding's run or its own, if it has one.
+    """
+    has_findings, is_played = is_whole or isinstance(subject, ProtocolBug), subject.name in played
     say("\n".join(description_lines(subject, has_findings=has_findings, is_run_below=is_played)))
     if isinstance(subject, Bug):
-        if subject.hole and (status := status_of(subject.hole)).finding in runs:
+        if subject.protocol_bug and (status := status_of(subject.protocol_bug)).finding in runs:
             say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
         if is_played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
@@ -289,7 +303,7 @@ def scenario_lines(bug: Bug) -> Iterator[str]:
 def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
     """Print the runs of the named findings, any results that changed, and the total.
 
-    With `is_whole`, the name of a hole also prints the runs of all its findings.
+    With `is_whole`, the name of a bug also prints the runs of all its findings.
     """
     named = {it.name for each in names if (it := finding_named(each))}
     named |= {BUGS[each].finding for each in map(str.lower, names) if each in BUGS}
@@ -306,12 +320,14 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
 
 
 def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
-    """Return the findings that are named, and those of the named holes; all if there is no name."""
+    """Return the findings that are named, and those of the named bugs; all if there is no name."""
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
         said = f"{name} was a bug in the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
     variants = {bug.name: [bug.finding] if bug.finding else [] for bug in BUGS.values()}
-    variants |= {hole.name: [*hole.variants] for hole in HOLES}
+    variants |= {
+        protocol_bug.name: [*protocol_bug.variants] for protocol_bug in RANKED_PROTOCOL_BUGS
+    }
     wanted = [each for name in names for each in variants.get(name.lower(), (name,))]
     for name in (each for each in wanted if finding_named(each) is None):
         forbid_script_name(name)
@@ -364,8 +380,8 @@ def bug_named(name: str) -> Bug:
     first = select_findings([name])[0].name
     if (shown := bug_shown_by(first)) is not None:
         raise CommandError(f"{first} is a counterexample: name its bug, {shown.name}")
-    hole = hole_of(first)
-    why = status_of(hole).in_words if hole else "the result of a broken assumption"
+    protocol_bug = protocol_bug_of(first)
+    why = status_of(protocol_bug).in_words if protocol_bug else "the result of a broken assumption"
     raise CommandError(f"{name} needs no report: it is {why}", Exit.NOTHING)
 
 
@@ -374,7 +390,9 @@ def show_bug_report(names: Sequence[str]) -> Exit:
     if len(names) != 1:
         raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
     bug = bug_named(names[0])
-    runs, of_callers = search_with_todays_callers([status_of(bug.hole)] if bug.hole else [])
+    runs, of_callers = search_with_todays_callers(
+        [status_of(bug.protocol_bug)] if bug.protocol_bug else []
+    )
     _, of_runs = play_model_runs([bug])
     require_pass([*of_callers, *of_runs])
     say(bug_report(bug, next(iter(runs.values()), None)))
@@ -411,7 +429,7 @@ def search_with_todays_callers(
     return runs, items
 
 
-def play_model_runs(subjects: Sequence[Bug | Hole]) -> tuple[dict[str, Trace], list[Item]]:
+def play_model_runs(subjects: Sequence[Bug | ProtocolBug]) -> tuple[dict[str, Trace], list[Item]]:
     """Play the `model_run` of each bug that has one.
 
     Return the counterexamples by bug, and whether each run violates a property as it should.
@@ -458,33 +476,37 @@ def list_exunit_tests(
     statuses: Sequence[Status], runs: Mapping[str, HarmfulRun], folder: Path
 ) -> None:
     """Print which findings got an ExUnit test, which did not, and how to run the tests."""
-    holes = [each for each in HOLES if runs.keys() & each.variants]
-    for hole in holes:
-        say(f"{hole.name:<20}{', '.join(each for each in hole.variants if each in runs)}")
+    protocol_bugs = [each for each in RANKED_PROTOCOL_BUGS if runs.keys() & each.variants]
+    for protocol_bug in protocol_bugs:
+        say(
+            f"{protocol_bug.name:<20}"
+            f"{', '.join(each for each in protocol_bug.variants if each in runs)}"
+        )
     for each in (each for each in statuses if not each.promise and len(statuses) < len(STATUSES)):
         say(f"{each.finding} has no test. It is {each.in_words}")
     for bug in BUGS.values() if len(statuses) == len(STATUSES) else ():
-        if bug.hole not in holes:
+        if bug.protocol_bug not in protocol_bugs:
             where = "its test is in its report" if server_test(bug) else "no ExUnit test"
             say(f"{bug.name:<20}{where}: see `findings {bug.name} --issue`")
     if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
     said = (
-        f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'design flaw')} to {folder}"
+        f"wrote {counted(len(runs), 'test')} for {counted(len(protocol_bugs), 'design flaw')} to"
+        f" {folder}"
     )
     say(f"{said}; each test fails on the version of Malachi that we read, until its flaw is fixed")
     say(f"Run them in the checkout: mix test {quote(str(folder))}")
 
 
-def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
-    """Return the JSON fields for the holes and the violated assumptions of some findings."""
+def protocol_bugs_json(chosen: Sequence[Finding]) -> dict[str, object]:
+    """Return the JSON fields for the bugs and the violated assumptions of some findings."""
     names = {each.name for each in chosen}
-    holes = [each for each in HOLES if names.intersection(each.variants)]
+    bugs = [each for each in RANKED_PROTOCOL_BUGS if names.intersection(each.variants)]
     return {
-        "causes": [asdict(cause) for cause in holes],
+        "causes": [asdict(cause) for cause in bugs],
         "today": {
             "version": VERSION,
-            "holes": {each.name: status_json(status_of(each)) for each in holes},
+            "holes": {each.name: status_json(status_of(each)) for each in bugs},
             "findings": {
                 name: status_json(each) for name, each in STATUSES.items() if name in names
             },
@@ -493,7 +515,7 @@ def holes_json(chosen: Sequence[Finding]) -> dict[str, object]:
     }
 
 
-def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | Hole]) -> dict[str, object]:
+def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | ProtocolBug]) -> dict[str, object]:
     """Return the JSON fields for the bugs, named or shown by a finding, and for their repairs."""
     names = {it.name for each in chosen if (it := bug_shown_by(each.name))}
     names |= {it.name for it in named}
@@ -570,9 +592,9 @@ def remedy_lines(tried: Sequence[tuple[Finding, RemedyResult]]) -> Iterator[str]
             told.add(finding.name)
             yield f"{finding.name} {finding.title}  closed by: {finding.remedy.rule}"
             for each in finding.remedy.gives_up:
-                yield f"  it violates {each.law}: {each.reason}"
+                yield f"  it violates {each.invariant}: {each.reason}"
             for each in finding.remedy.leaves:
-                yield f"  it leaves {each.law} violated: {each.reason}"
+                yield f"  it leaves {each.invariant} violated: {each.reason}"
         end = "as declared" if not closed.problems else "NOT AS DECLARED"
         yield f"  {closed.scope}: {counted(closed.states, 'state')}, {end}"
         yield from (f"    {problem}" for problem in closed.problems)

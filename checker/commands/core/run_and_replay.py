@@ -32,7 +32,7 @@ from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -126,7 +126,7 @@ class CaseRunner:
             if isinstance(case, TargetCase):
                 complain(f"{path} is not saved: a case of the target protocol has no other form")
             else:
-                has_defect = isinstance(case, ScopeCase) and case.world.defect is not None
+                has_defect = isinstance(case, ScopeCase) and case.setup.defect is not None
                 save_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
         except MalformedError as error:
             self.refuse(path, error_with_location(path, written, error))
@@ -201,15 +201,15 @@ def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool)
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:
         yield from told_lines(result)
-    for departure in result.departures[:SHOWN]:
-        yield from indented(departure.text())
-    if len(result.departures) > SHOWN:
-        yield f"  and {len(result.departures) - SHOWN} more mismatches (--format json)"
+    for mismatch in result.mismatches[:SHOWN]:
+        yield from indented(mismatch.text())
+    if len(result.mismatches) > SHOWN:
+        yield f"  and {len(result.mismatches) - SHOWN} more mismatches (--format json)"
     if is_told or not result.breaks_as_expected:
         for broken in result.broken:
             yield from indented(broken.text())
     if result.breaks is not None and not result.breaks_as_expected:
-        yield f"  expected step {result.breaks.step} to break {result.breaks.law}"
+        yield f"  expected step {result.breaks.step} to break {result.breaks.invariant}"
     yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
     if result.verdict == "undecided":
         yield f"  {result.why_undecided}: {advice_for_undecided(result)}"
@@ -229,16 +229,16 @@ def told_lines(result: CaseResult) -> Iterator[str]:
 
 def scope_case_lines(case: ScopeCase) -> list[str]:
     """Return the story of a case in a scope. It tells of a harm only if the run has done one."""
-    scope, run = scope_named(case.world.scope), new_scope_run(case)
+    scope, run = scope_named(case.setup.scope), new_scope_run(case)
     assert scope is not None, "the case has been run"
-    broken = {(each.law, each.step) for each in run.result().broken}
+    broken = {(each.invariant, each.step) for each in run.result().broken}
     trace = run.trace()
-    change = defect_in(scope) if case.world.defect else None
-    if change is None and not (case.world.finding or case.world.remedy):
+    change = defect_in(scope) if case.setup.defect else None
+    if change is None and not (case.setup.finding or case.setup.remedy):
         change = edit_in(scope, edited_definitions())
-    story = story_of(scope, run.model, trace, change, hole_of(case.world.finding or ""))
+    story = story_of(scope, run.model, trace, change, protocol_bug_of(case.setup.finding or ""))
     if (trace.law.name, len(trace.moves)) in broken:
-        known = defect_named(case.world.defect or "") or finding_named(case.world.finding or "")
+        known = defect_named(case.setup.defect or "") or finding_named(case.setup.finding or "")
         return story.lines(expectation_of(known).harm_beyond(trace) if known else "")
     steps = story.step_lines()
     return [*wrapped(story.legend(steps)), *steps]
@@ -267,9 +267,11 @@ def case_json(path: Path, result: CaseResult) -> dict[str, object]:
         "verdict": result.verdict,
         "steps": len(result.case.steps),
         "taken": [asdict(one) for one in result.taken],
-        "departures": [asdict(one) for one in result.departures],
-        "broken": [asdict(one) for one in result.broken],
-        "expected_break": None if breaks is None else {"law": breaks.law, "step": breaks.step},
+        "departures": [asdict(one) for one in result.mismatches],
+        "broken": [one.as_json() for one in result.broken],
+        "expected_break": None
+        if breaks is None
+        else {"law": breaks.invariant, "step": breaks.step},
         "expectations": result.expectation_count,
         "writes": outcome and {"sent": outcome.writes, "succeeded": outcome.succeeded},
         "notes": list(outcome.notes if outcome else ()),
@@ -340,8 +342,8 @@ def replay_lines(result: ReplayResult) -> Iterator[str]:
     for stale in result.stale:
         yield f"stale deviation: {stale.text()}"
     kinds = Counter((known.deviation, known.clause) for known in result.known)
-    for (kind, clause), covered in sorted(kinds.items()):
-        yield f"known deviation from {clause}, {kind}: {counted(covered, 'call')}"
+    for (kind, rule_id), covered in sorted(kinds.items()):
+        yield f"known deviation from {rule_id}, {kind}: {counted(covered, 'call')}"
     yield (
         f"replayed {counted(result.files, 'file')}, {counted(result.calls, 'call')}, "
         f"{result.agree:,} agree, {counted(result.known_deviations, 'known deviation')}, "

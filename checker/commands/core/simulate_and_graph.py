@@ -30,7 +30,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
-from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs import counterexamples
@@ -236,7 +236,7 @@ def refuse_misplaced_options(name: str | None, protocol: Protocol, *, is_verbose
 def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
     """Save the walk that breaks an invariant, or else the longest walk."""
     model = scope.build()
-    trace = report.trace or trace_of_moves(model, report.longest, NO_LAW)
+    trace = report.trace or trace_of_moves(model, report.longest, NO_INVARIANT)
     if not trace.moves and report.trace is None:
         complain(f"{scope.name}: no run took a step, so there is none to write")
         return
@@ -367,8 +367,8 @@ def graph_command(
             "no state matches all of --depth, --where and --around: leave one out", Exit.NOTHING
         )
     if parts:
-        for part in parts:
-            require_variable(graph, part)
+        for variable in parts:
+            require_variable(graph, variable)
         graph = project_graph(graph, parts, is_minimised=is_minimised)
     text = serialise_graph(graph, form)
     if output is None:
@@ -397,11 +397,11 @@ def bounded_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
 
 def filter_graph(graph: Graph, condition: str) -> Graph:
     """Return the subgraph of the states that satisfy `PART=VALUE`. Raises CommandError."""
-    part, sign, value = condition.partition("=")
+    variable, sign, value = condition.partition("=")
     if not sign:
         raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
-    require_variable(graph, part)
-    return subgraph_where(graph, lambda parts: shown(parts[part]) == value)
+    require_variable(graph, variable)
+    return subgraph_where(graph, lambda variables: shown(variables[variable]) == value)
 
 
 def subgraph_near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
@@ -412,11 +412,11 @@ def subgraph_near_counterexample(scope: Scope, graph: Graph, radius: int) -> Gra
     return subgraph_around(graph, counterexamples.displayed_trace(scope, trace), radius)
 
 
-def require_variable(graph: Graph, part: str) -> None:
+def require_variable(graph: Graph, variable: str) -> None:
     """Raise CommandError if the states of a graph have no state variable with this name."""
     known = [] if not graph.nodes else list(graph.nodes[0].parts)
-    if part not in known:
-        said, listed = unknown("part", part, known), ", ".join(known)
+    if variable not in known:
+        said, listed = unknown("part", variable, known), ", ".join(known)
         raise CommandError(said if listed in said else f"{said} (the states show {listed})")
 
 

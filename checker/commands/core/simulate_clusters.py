@@ -134,8 +134,8 @@ class Simulating:
 
     def _run_lines(self, sampled: Sampled, failure: ShrunkRun | None) -> Iterator[str]:
         """Yield what the runs have met, and any failing run."""
-        for hole, runs in sampled.tally.holes.most_common():
-            yield f"  {hole} ended {counted(runs, 'run')}"
+        for bug, runs in sampled.tally.bugs.most_common():
+            yield f"  {bug} ended {counted(runs, 'run')}"
         if self.is_verbose:
             yield from sampled.race_lines()
             yield from sampled.cost_lines()
@@ -174,5 +174,5 @@ class Simulating:
                 items.append(Untested(f"the new request {request}", reason, kind="not exercised"))
                 next_step = "give more --runs, and check that the frontend handles the request."
         protocol = protocol_title(self.protocol.adjective)
-        claim = pass_claim(has_known_bugs=bool(tally.holes))
+        claim = pass_claim(has_known_bugs=bool(tally.bugs))
         return conclude(Checklist(protocol, claim, items, " ".join(limits), next_step))

@@ -90,13 +90,13 @@ def spec_command(
 
         return report_properties(wanted, form)
     if is_trace or is_break:
-        # Only here: reading a chapter needs neither worlds nor mutants.
+        # Only here: reading a chapter needs neither scopes nor mutants.
         from malachi_model.checker.tools.traceability.rule_links import (  # noqa: PLC0415 - slow to import
             rewrite_breaking_list,
-            trace_clauses,
+            trace_spec_rules,
         )
 
-        return rewrite_breaking_list(wanted) if is_break else trace_clauses(wanted, form)
+        return rewrite_breaking_list(wanted) if is_break else trace_spec_rules(wanted, form)
     if form in {"markdown", "html"}:
         raise CommandError(f"--format {form} applies only to --trace: add that option")
     found = answer_query(wanted)
@@ -111,14 +111,14 @@ def spec_command(
 
 
 def table_of_contents() -> str:
-    """Return the list of pages with clause counts, then all functions, commands and replies."""
+    """Return the list of pages with rule counts, then all functions, commands and replies."""
     lines = ["# The specification", ""]
     for name in PAGES:
-        count = sum(clause.chapter == name for clause in clauses())
+        count = sum(spec_rule.chapter == name for spec_rule in clauses())
         lines.append(f"- `{name}`" + (f": {count} rules" if count else ""))
         lines += [f"  - `{part}`" for part in pages_of(name)[1:]]
     for kind in ("functions", "commands", "replies"):
-        named = sorted({each for clause in clauses() for each in getattr(clause, kind)})
+        named = sorted({each for spec_rule in clauses() for each in getattr(spec_rule, kind)})
         lines += ["", f"{kind.capitalize()}: {_with_commas(named)}."]
     told = (
         "`malachi-model spec NAME` shows a chapter, a rule, or the rules that mention a name or a"
@@ -143,24 +143,24 @@ def _lookup_paragraphs(found: LookupResult) -> Iterator[str]:
         if (page := f"{TARGET}/{found.name}") in pages_of(TARGET):
             # A search for a role such as the store mixes the rules of all protocols.
             yield f"For the target protocol's page on this, run `malachi-model spec {page}`."
-    for clause in found.clauses:
-        yield from clause_paragraphs(clause)
+    for rule_id in found.clauses:
+        yield from spec_rule_paragraphs(rule_id)
 
 
-def clause_paragraphs(clause: Clause) -> Iterator[str]:
-    """Yield the Markdown paragraphs that present a clause."""
-    yield f"## {clause.id} {clause.title}"
-    yield clause.sentence
-    if clause.why:
-        yield clause.why
+def spec_rule_paragraphs(spec_rule: Clause) -> Iterator[str]:
+    """Yield the Markdown paragraphs that present a rule."""
+    yield f"## {spec_rule.id} {spec_rule.title}"
+    yield spec_rule.sentence
+    if spec_rule.why:
+        yield spec_rule.why
     trailers = (
-        ("Functions", clause.functions),
-        ("Commands", clause.commands),
-        ("Replies", clause.replies),
-        ("Properties", clause.properties),
+        ("Functions", spec_rule.functions),
+        ("Commands", spec_rule.commands),
+        ("Replies", spec_rule.replies),
+        ("Properties", spec_rule.properties),
     )
     said = " ".join(f"{name}: {_with_commas(words)}." for name, words in trailers if words)
-    yield f"{said} Chapter: {clause.chapter}.".strip()
+    yield f"{said} Chapter: {spec_rule.chapter}.".strip()
 
 
 def _with_commas(words: Sequence[str]) -> str:

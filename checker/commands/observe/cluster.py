@@ -34,7 +34,7 @@ from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.common.terms import MalformedError, to_json_line
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
@@ -52,7 +52,7 @@ from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.known_failures import known_mismatches
 from malachi_model.checker.observe.simulation.run_text import run_lines
-from malachi_model.checker.observe.simulation.saving import case_of_hole, case_of_mismatch
+from malachi_model.checker.observe.simulation.saving import case_of_bug, case_of_mismatch
 from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.observe.simulation.seeded_run import client_history_lines
 from malachi_model.checker.support import output
@@ -378,7 +378,7 @@ def missing_repairs(asked: ClusterOptions, remotes: list[AdapterMember]) -> list
 def unused_faults(asked: ClusterOptions, campaign: Campaign) -> list[Untested]:
     """Return an item for the allowed faults that no run has drawn, if there are any."""
     unused = [fault for fault in campaign.shape.faults if fault not in campaign.faults]
-    if not unused or not campaign.runs or campaign.departures:
+    if not unused or not campaign.runs or campaign.mismatches:
         return []
     reason = f"no run drew {listed(unused)}; give more --runs"
     # A seed gives the same run only with the same --faults, so a replay has to name them all.
@@ -599,9 +599,9 @@ def build_report(
 ) -> dict[str, Any]:
     """Return the report on all seeds. Shrinks and saves some failures, unless `is_hurried`."""
     coverage = campaign.coverage
-    wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
+    wrong = sorted(campaign.mismatches.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
-    are_holes_told = asked.verbose or asked.strict or asked.count == 1 or bool(asked.out)
+    reports_bugs = asked.verbose or asked.strict or asked.count == 1 or bool(asked.out)
     judged = {each: campaign.judged[each] for each in ("acknowledged", "delivered", "answers")}
     lacking = " or ".join(each for each in ("acknowledged", "delivered") if not judged[each])
     is_undecided = lacking and campaign.runs
@@ -614,7 +614,7 @@ def build_report(
         "mode": asked.mode,
         "repairs": list(campaign.shape.repairs),
         "runs": campaign.runs,
-        "runs_with_holes": campaign.runs_with_holes,
+        "runs_with_holes": campaign.runs_with_bugs,
         "calls": campaign.calls,
         "judged": judged,
         "departures": [
@@ -622,8 +622,8 @@ def build_report(
             for at, each in enumerate(wrong)
         ],
         "holes": [
-            failure_json(asked, campaign, each, show, is_told=are_holes_told and not is_brief)
-            for _, each in sorted(campaign.holes.items())
+            failure_json(asked, campaign, each, show, is_told=reports_bugs and not is_brief)
+            for _, each in sorted(campaign.bugs.items())
         ],
         "known": [
             {"call": op, "place": place, "runs": runs}
@@ -635,7 +635,7 @@ def build_report(
             "clauses": len(coverage.clauses),
             "pairs": coverage.pairs,
             "unreached_branches": [str(each) for each in coverage.missed],
-            "unreached_clauses": coverage.missed_clauses,
+            "unreached_clauses": coverage.missed_spec_rules,
         },
     }
 
@@ -650,7 +650,7 @@ def failure_json(
 ) -> dict[str, Any]:
     """Return the report entry for one failure; with `is_told`, shrink and save it first."""
     failure = campaign.shrink(found, show) if is_told else found
-    run, wrong = failure.run, failure.run.departure
+    run, wrong = failure.run, failure.run.mismatch
     content: dict[str, Any] = {
         "seed": run.schedule.seed,
         "runs": failure.seeds,
@@ -659,8 +659,10 @@ def failure_json(
         "story": list(run_lines(run, is_whole=failure.harm is not None)) if is_told else [],
     }
     if wrong is None:
-        holes = failure.harm.holes if failure.harm else ()
-        content["holes"] = {each.name: list(each.repairs) for each in CAUSES if each.name in holes}
+        bugs = failure.harm.holes if failure.harm else ()
+        content["holes"] = {
+            each.name: list(each.repairs) for each in PROTOCOL_BUGS if each.name in bugs
+        }
     else:
         said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
         content |= {"frontend": wrong.node, "call": wrong.op, **said}
@@ -671,20 +673,22 @@ def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -
     """Return extra report fields for a failing run, and save it as a case if `--out` is given."""
     run, harm = failure.run, failure.harm
     content: dict[str, Any] = {}
-    if run.departure is None:
+    if run.mismatch is None:
         assert harm is not None, "a failure without a mismatch has harm"
-        name, (case, broken) = f"holes/{harm.kind}", case_of_hole(run, harm)
+        name, (case, broken) = f"holes/{harm.kind}", case_of_bug(run, harm)
         finding = broken and broken.finding
-        of_holes = {name for each in CAUSES if each.name in harm.holes for name in each.variants}
-        if finding and of_holes and finding.partition(" ")[0] not in of_holes:
-            finding = None  # it explains an earlier breach of the case, and not this harm
+        of_bugs = {
+            name for each in PROTOCOL_BUGS if each.name in harm.holes for name in each.variants
+        }
+        if finding and of_bugs and finding.partition(" ")[0] not in of_bugs:
+            finding = None  # it explains an earlier violation of the case, and not this harm
         content = {"finding": finding, "remedies": remedies_for(run, harm)}
-        content["law"] = broken and broken.law
+        content["law"] = broken and broken.invariant
     if asked.out is None:
         return content
-    if run.departure is not None:
-        name = f"departures/{run.departure.op}"
-        member = campaign.members[int(run.departure.node[1:]) - 1]
+    if run.mismatch is not None:
+        name = f"departures/{run.mismatch.op}"
+        member = campaign.members[int(run.mismatch.node[1:]) - 1]
         if (shown := case_of_mismatch(run, member)) is None:
             return {"case": None}
         case = shown

@@ -36,17 +36,17 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     if len(report["unjudged"]) > 1:  # the verdict has no room for many
         yield from report["unjudged"]
     reached = report["coverage"]
-    branches, clauses = reached["unreached_branches"], reached["unreached_clauses"]
+    branches, rule_ids = reached["unreached_branches"], reached["unreached_clauses"]
     yield (
         f"coverage of the reference: {reached['branches']} of"
         f" {reached['branches'] + len(branches)} branches, {reached['clauses']} of"
-        f" {reached['clauses'] + len(clauses)} rules, {reached['pairs']:,} pairs of rules"
+        f" {reached['clauses'] + len(rule_ids)} rules, {reached['pairs']:,} pairs of rules"
     )
     if is_verbose or report["runs"] >= MANY_RUNS:
         hint = "" if is_verbose else " (-v lists the branches)"
-        yield f"never reached: {', '.join(clauses) or 'no rule'}{hint}"
+        yield f"never reached: {', '.join(rule_ids) or 'no rule'}{hint}"
     else:
-        yield f"never reached: {counted(len(clauses), 'rule')} (-v lists them, and the branches)"
+        yield f"never reached: {counted(len(rule_ids), 'rule')} (-v lists them, and the branches)"
     yield from (f"  {each}" for each in branches if is_verbose)
     judged = report["judged"]
     yield (
@@ -61,17 +61,17 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
     """Yield a failure's steps, harm and rerun command. `command` is what plays its saved case."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
-        clause = harm["clause"] and f" [{harm['clause']}]"
+        rule_id = harm["clause"] and f" [{harm['clause']}]"
         word = "Broken" if harm["kind"] == harm["invariant"] else "Harm"
-        yield f"  {word}, {harm['kind']}{clause}: {harm['text']}"
+        yield f"  {word}, {harm['kind']}{rule_id}: {harm['text']}"
     else:
         yield "  No harm to clients was seen; other seeds may show some."
     if finding := failure.get("finding"):
         yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
-    if holes := failure.get("holes"):
-        named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in holes.items())
+    if bugs := failure.get("holes"):
+        named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in bugs.items())
         yield (
-            f"  It is caused by the known bug {named}: see `{PROGRAM} findings {next(iter(holes))}`"
+            f"  It is caused by the known bug {named}: see `{PROGRAM} findings {next(iter(bugs))}`"
         )
     elif "holes" in failure and not failure.get("finding"):
         yield f"  It matches none of the known bugs that `{PROGRAM} findings` lists."

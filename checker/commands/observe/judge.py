@@ -1,4 +1,6 @@
-"""`malachi-model judge`: detects the kind of each file, and passes it to the judge of that kind."""
+"""`malachi-model judge`: detects the kind of each file,
+and passes it to the checker of that kind.
+"""
 
 import os
 import shlex
@@ -28,7 +30,7 @@ from malachi_model.checker.commands.options import (
 )
 from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
-from malachi_model.checker.observe.logs.log_report import LAWS
+from malachi_model.checker.observe.logs.log_report import INVARIANTS
 from malachi_model.checker.observe.logs.mapping import PACKAGE
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
@@ -145,7 +147,7 @@ class FileGroup:
 @click.option(
     "--require",
     multiple=True,
-    type=click.Choice(list(LAWS)),
+    type=click.Choice(list(INVARIANTS)),
     metavar="CHECK",
     help="For event logs, require only this check, such as `lengths`. The log then passes even if"
     " it lacks the events that other checks need. May be repeated.",
@@ -167,7 +169,7 @@ def judge(
     paths: tuple[str, ...],
     recorder: bool,
     form: Format,
-    **options: Any,  # noqa: ANN401 - each goes to the judge of its kind
+    **options: Any,  # noqa: ANN401 - each goes to the checker of its kind
 ) -> Exit:
     """Check files against the specification, and show what is wrong.
 
@@ -321,7 +323,7 @@ def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcom
 
 
 def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
-    """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
+    """Judge a group of files, importing only the checker of their kind. Raises CommandError."""
     if group.kind is None:
         raise CommandError(group.inputs[0].refusal)
     own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}

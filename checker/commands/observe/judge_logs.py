@@ -16,7 +16,7 @@ from malachi_model.checker.observe.histories.history_files import HistoryError, 
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
 from malachi_model.checker.observe.logs.lines import events_from_files
-from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_report import KEPT, PARTIAL, LogReport, LogViolation
 from malachi_model.checker.observe.logs.mapping import read_mapping
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -49,7 +49,7 @@ def judge_logs(
     `streams` has the content of each pipe that is already open. Raises CommandError.
     """
     report = LogReport(repairs=frozenset(repairs))
-    judging = EventLogJudge(report)
+    judging = EventLogChecker(report)
     history = judge_client_history(clients, report) if clients else None
     anomalies = history.anomalies if history else []
     tracer = Tracer(judging, anomalies)

@@ -50,15 +50,18 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
         return ProofNews("unknown", [f"The proof is undecided: {error}"], [], names)
     results = target.without_quiet_samples(done, samples)
     refuted: dict[str, Any] = {
-        result["step"]: law for result in results for law in result["laws"] if law["refuted"]
+        result["step"]: invariant
+        for result in results
+        for invariant in result["laws"]
+        if invariant["refuted"]
     }
     held = [it["step"] for it in results if not it["unknown"] and it["step"] not in refuted]
     left = [name for name in names_of(tasks) if all(result["step"] != name for result in done)]
-    for name, law in refuted.items():
-        condition = law["refuted"]["label"].removeprefix(f"{name}: ")
+    for name, invariant in refuted.items():
+        condition = invariant["refuted"]["label"].removeprefix(f"{name}: ")
         lines = [
             f'The proof is refuted, at the obligation "{name}". This no longer holds:',
-            f"  {condition} [{law['clause']}]",
+            f"  {condition} [{invariant['clause']}]",
             TOO_NARROW,
             f"To see the step: {COMMAND}",
             "What to do then: docs/guides/prove-a-change.md",

@@ -4,13 +4,15 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.model.malachi.defects.defects import FAULTS, defect_named
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
 from malachi_model.checker.prove.documented import refuting
 from malachi_model.checker.prove.documented.obligations import (
     invariant_names,
 )
 from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
-from malachi_model.checker.report.malachi.bugs.explanations import searched_invariants as known_laws
+from malachi_model.checker.report.malachi.bugs.explanations import (
+    searched_invariants as known_invariants,
+)
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.wording import unknown
@@ -28,7 +30,7 @@ def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str
 
 def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
     """Validate and return the names of the invariants that the induction must not assume."""
-    known = [law.__name__ for law in TAKEN_OUT]
+    known = [invariant.__name__ for invariant in TAKEN_OUT]
     for name in names:
         if name not in known:
             near = unknown("invariant", name, known)
@@ -60,10 +62,10 @@ def not_proved_message(name: str) -> str:
 
     The invariant may be checked only by searches, or may not exist.
     """
-    law = known_laws().get(name)
-    if law is None:
-        return unknown("invariant", name, known_laws(), "malachi-model prove --list")
-    where = f"in {', '.join(law.scopes)}" if law.scopes else "in counterexamples"
+    invariant = known_invariants().get(name)
+    if invariant is None:
+        return unknown("invariant", name, known_invariants(), "malachi-model prove --list")
+    where = f"in {', '.join(invariant.scopes)}" if invariant.scopes else "in counterexamples"
     return f"{name} is not proved: only the search checks it, {where}"
 
 
@@ -72,7 +74,7 @@ def exact_defect_name(defect: str) -> str:
     found = defect_named(defect)
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
-    if found.name not in FAULTS or not FAULTS[found.name].changes:
+    if found.name not in DEFECTS_BY_NAME or not DEFECTS_BY_NAME[found.name].changes:
         raise _unproved_defect_error(found.name)
     return found.name
 

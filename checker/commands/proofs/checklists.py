@@ -27,12 +27,16 @@ IF_UNDECIDED = 'The section "When it fails" of docs/reference/proof.md lists the
 def obligation_items(outcome: ProofOutcome) -> list[Item]:
     """Return an item for each refutation, each open point and each obligation that holds."""
     items: list[Item] = [
-        Failed(step, f"a counterexample violates {law['law']} [{law['clause']}]", "refuted")
-        for step, law in outcome.refuted
+        Failed(
+            step, f"a counterexample violates {invariant['law']} [{invariant['clause']}]", "refuted"
+        )
+        for step, invariant in outcome.refuted
     ]
     items += (Untested(what, why) for what, why in outcome.unknown)
     for result in outcome.results:
-        if result["unknown"] is None and all(law["verdict"] == "proved" for law in result["laws"]):
+        if result["unknown"] is None and all(
+            invariant["verdict"] == "proved" for invariant in result["laws"]
+        ):
             items.append(Passed(result["step"], result["paths"], "execution path"))
     return items
 

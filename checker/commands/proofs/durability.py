@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from textwrap import fill
 from typing import Any
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED, missing_repairs
 from malachi_model.checker.prove.repaired.proof import functions_of_reference
@@ -52,15 +52,17 @@ def assumptions(asked: ProofSetup) -> list[str]:
     ]
 
 
-def explaining_holes(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the known holes that explain why proof steps fail, with their missing repairs."""
+def explaining_bugs(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
+    """Return the known bugs that explain why proof steps fail, with their missing repairs."""
     found: dict[str, dict[str, Any]] = {}
     for name, need in NEEDED.items():
         steps = [step for step in need.steps if step in dict(refuted)]
         if steps and name not in repairs:
-            hole = found.setdefault(need.hole, {"hole": need.hole, "repairs": [], "steps": []})
-            hole["repairs"].append(name)
-            hole["steps"] += steps
+            bug = found.setdefault(
+                need.protocol_bug, {"hole": need.protocol_bug, "repairs": [], "steps": []}
+            )
+            bug["repairs"].append(name)
+            bug["steps"] += steps
     return [*found.values()]
 
 
@@ -96,25 +98,26 @@ def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: b
 
 
 def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
-    """Print why the proof fails: the known holes, then the counterexamples that none explains.
+    """Print why the proof fails: the known bugs, then the counterexamples that none explains.
 
     With `shows_all`, the explained counterexamples are printed too.
     """
-    holes = explaining_holes(refuted, repairs)
-    for each in holes:
+    bugs = explaining_bugs(refuted, repairs)
+    for each in bugs:
         closed = " and ".join(each["repairs"])
-        finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])
+        finding = next(next(iter(it.variants)) for it in PROTOCOL_BUGS if it.name == each["hole"])
         _print_wrapped(
             f"KNOWN BUG {each['hole']} ({finding}), repaired by {closed}; the proof fails where"
             f" {_join_with_or(each['steps'])}"
         )
-    if holes:
+    if bugs:
         say("`malachi-model findings NAME` shows a counterexample")
-    for step, law in refuted:
+    for step, invariant in refuted:
         if shows_all or not missing_repairs(step, repairs):
-            shown = law["refuted"]
+            shown = invariant["refuted"]
             _print_wrapped(
-                f"REFUTED where {shown['label']}: {in_words(law['law'])} [{law['clause']}]"
+                f"REFUTED where {shown['label']}:"
+                f" {in_words(invariant['law'])} [{invariant['clause']}]"
             )
             for line in (*shown["before"], "; ".join(shown["changes"])):
                 if line:

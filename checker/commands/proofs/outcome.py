@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.prove.documented.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.documented.exact_pages import INVARIANT_NAMES
 from malachi_model.checker.prove.documented.obligations import (
     CUT,
 )
@@ -19,7 +19,7 @@ JSON_VERDICTS = {"PASS": "proved", "FAIL": "refuted", "UNDECIDED": "unknown"}
 class InvariantRow:
     """The proof result of one invariant, summed over all steps."""
 
-    law: str
+    invariant: str
     clause: str
     steps: int = 0
     paths: int = 0
@@ -47,7 +47,9 @@ class ProofOutcome:
             self._add_result(result)
         if not (self.refuted or self.unknown):
             self.unknown += [
-                (law, "it applied to no step") for law in wanted if law not in self.rows
+                (invariant, "it applied to no step")
+                for invariant in wanted
+                if invariant not in self.rows
             ]
 
     def _add_result(self, result: Mapping[str, Any]) -> None:
@@ -55,32 +57,36 @@ class ProofOutcome:
         if result["unknown"] is not None:
             self.unknown.append((result["step"], result["unknown"]))
         # A counterexample ends its obligation, so the other invariants there need no mention.
-        is_explained = result["unknown"] or any(law["refuted"] for law in result["laws"])
-        for law in result["laws"]:
-            row = self.rows.setdefault(law["law"], InvariantRow(law["law"], law["clause"]))
+        is_explained = result["unknown"] or any(
+            invariant["refuted"] for invariant in result["laws"]
+        )
+        for invariant in result["laws"]:
+            row = self.rows.setdefault(
+                invariant["law"], InvariantRow(invariant["law"], invariant["clause"])
+            )
             row.steps += 1
-            row.paths += law["paths"]
-            row.seconds += law["seconds"]
-            row.verdicts.add(law["verdict"])
-            if law["refuted"] is not None:
-                self.refuted.append((result["step"], law))
-            elif law["verdict"] == "unknown" and not is_explained:
-                self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
+            row.paths += invariant["paths"]
+            row.seconds += invariant["seconds"]
+            row.verdicts.add(invariant["verdict"])
+            if invariant["refuted"] is not None:
+                self.refuted.append((result["step"], invariant))
+            elif invariant["verdict"] == "unknown" and not is_explained:
+                self.unknown.append((f"{invariant['law']}, {result['step']}", invariant["unknown"]))
 
     def downgrade_dependents(self, everything: "ProofOutcome") -> None:
         """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
 
         `everything` is the result for all invariants, including those that were not requested.
         """
-        others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
-        failed = [everything.rows[law] for law in others]
+        others = sorted(everything.rows.keys() - self.rows.keys() - INVARIANT_NAMES)
+        failed = [everything.rows[invariant] for invariant in others]
         failed = [row for row in failed if row.verdict != "proved"]
         for row in self.rows.values():
             if failed and row.verdict == "proved":
                 row.verdicts.add("unknown")
-                said = ", ".join(f"{each.law} is {each.verdict}" for each in failed)
+                said = ", ".join(f"{each.invariant} is {each.verdict}" for each in failed)
                 self.unknown.append(
-                    (row.law, f"its proof assumes the other invariants, and {said}")
+                    (row.invariant, f"its proof assumes the other invariants, and {said}")
                 )
 
     def as_json(self, conclusion: Conclusion) -> dict[str, object]:
@@ -92,20 +98,25 @@ class ProofOutcome:
             "cut": [{"step": step, "why": why} for step, why in CUT.items()],
             "reached": [
                 {
-                    "law": law,
+                    "law": invariant,
                     "moves": [move.label for move in trace.moves],
-                    "numbers": dict(self.reach.numbers.get(law, {})),
+                    "numbers": dict(self.reach.numbers.get(invariant, {})),
                 }
-                for law, trace in sorted(self.reach.traces.items())
+                for invariant, trace in sorted(self.reach.traces.items())
             ],
-            "searched": [{"world": world, "states": states} for world, states in self.reach.worlds],
+            "searched": [{"world": scope, "states": states} for scope, states in self.reach.scopes],
         }
 
 
-def filter_result(result: Plain, laws: frozenset[str] | None) -> Plain:
-    """Return a proof obligation's result for only the invariants `laws`; None keeps all.
+def filter_result(result: Plain, invariants: frozenset[str] | None) -> Plain:
+    """Return a proof obligation's result for only `invariants`; None keeps all.
 
     All invariants are always proved and cached together.
     """
     found: Any = result["laws"]
-    return {**result, "laws": [law for law in found if laws is None or law["law"] in laws]}
+    return {
+        **result,
+        "laws": [
+            invariant for invariant in found if invariants is None or invariant["law"] in invariants
+        ],
+    }

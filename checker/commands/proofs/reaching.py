@@ -9,7 +9,7 @@ from malachi_model.checker.model.target.defects.catalogue import target_defect_n
 from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.wording import step_text
 from malachi_model.checker.model.target.random.random_runs import (
     Run,
@@ -62,16 +62,16 @@ class Reached(NamedTuple):
         what = "an edit-guided run"
         if self.harmful is not None:
             player = self.harmful.player
-            for breach in player.breaches:
-                if breach.invariant in ON_RECORDS:
-                    run = simplified(self.harmful, breach.invariant)
-                    harm = dict(run.player.breaches)[breach.invariant]
+            for violation in player.violations:
+                if violation.invariant in ON_RECORDS:
+                    run = simplified(self.harmful, violation.invariant)
+                    harm = dict(run.player.violations)[violation.invariant]
                     story = story_lines(run, harm, cause_of(run))
-                    return [refuted_by_a_run(NEAR_RUNS, what, breach._replace(harm=harm), story)]
-            return [crashed_result(NEAR_RUNS, f"one does other harm: {player.breaches[0].harm}")]
+                    return [refuted_by_a_run(NEAR_RUNS, what, violation._replace(harm=harm), story)]
+            return [crashed_result(NEAR_RUNS, f"one does other harm: {player.violations[0].harm}")]
         if self.false_guarantee is not None and " breaks this: " in self.false_guarantee:
-            breach = Breach(each_message_keeps_its_guarantee.__name__, self.false_guarantee)
-            return [refuted_by_a_run(NEAR_RUNS, what, breach, ())]
+            violation = Violation(each_message_keeps_its_guarantee.__name__, self.false_guarantee)
+            return [refuted_by_a_run(NEAR_RUNS, what, violation, ())]
         return [] if self.remark is None else [crashed_result(NEAR_RUNS, self.remark)]
 
     def as_json(self) -> list[dict[str, object]]:
@@ -79,7 +79,10 @@ class Reached(NamedTuple):
         if self.harmful is None:
             return []
         moves = [step_text(step) for step in self.harmful.player.played]
-        return [{"law": law, "moves": moves, "numbers": {}} for law in sorted(self.harmful.broken)]
+        return [
+            {"law": invariant, "moves": moves, "numbers": {}}
+            for invariant in sorted(self.harmful.broken)
+        ]
 
 
 def look_for_harm(defect: str | None, most: int, workers: int) -> Reached:

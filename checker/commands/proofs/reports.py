@@ -10,7 +10,7 @@ from malachi_model.checker.commands.proofs.checklists import raft_checklist
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.prove.documented.closure import SHAPE
-from malachi_model.checker.prove.documented.exact_pages import LAW_NAMES
+from malachi_model.checker.prove.documented.exact_pages import INVARIANT_NAMES
 from malachi_model.checker.prove.documented.obligations import (
     CUT,
 )
@@ -30,15 +30,16 @@ from malachi_model.checker.support.wording import counted
 
 def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
     """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
-    rows = sorted(outcome.rows.values(), key=lambda row: row.law)
-    width = max((len(row.law) for row in rows), default=0)
+    rows = sorted(outcome.rows.values(), key=lambda row: row.invariant)
+    width = max((len(row.invariant) for row in rows), default=0)
     for row in rows:
         say(
-            f"{row.law:<{width}}  {row.clause:<7}{row.verdict:<8} {counted(row.steps, 'step'):>8}"
+            f"{row.invariant:<{width}}  {row.clause:<7}{row.verdict:<8}"
+            f" {counted(row.steps, 'step'):>8}"
             f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
         )
         if is_long:
-            print_step_results(outcome, row.law)
+            print_step_results(outcome, row.invariant)
 
 
 def print_authoritative_report(
@@ -49,8 +50,8 @@ def print_authoritative_report(
     say("In the mode authoritative, a frontend gets fresh metadata with each command.")
     if is_long or is_verbose:
         print_invariant_table(outcome, is_long=is_long)
-    for step, law in outcome.refuted:
-        print_refutation(step, law, outcome.reach)
+    for step, invariant in outcome.refuted:
+        print_refutation(step, invariant, outcome.reach)
     told: set[tuple[str, ...]] = set()
     for _, trace in sorted(outcome.reach.traces.items()):
         labels = tuple(move.label for move in trace.moves)
@@ -93,43 +94,43 @@ def print_raft_report(
     print_open_points(outcome.unknown)
 
 
-def print_step_results(outcome: ProofOutcome, law: str) -> None:
+def print_step_results(outcome: ProofOutcome, invariant: str) -> None:
     """Print the result of one invariant at each step."""
     for result in outcome.results:
         found: Any = result["laws"]
         for each in found:
-            if each["law"] == law:
+            if each["law"] == invariant:
                 say(
                     f"  {result['step']:<24} {result['shapes']:>7,} shapes"
                     f" {each['paths']:>7,} paths  {each['verdict']:<8} {each['seconds']:>7.1f} s"
                 )
 
 
-def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
+def print_refutation(step: str, invariant: Mapping[str, Any], reach: Reach) -> None:
     """Print a step that breaks an invariant, with the state before it and what it changes.
 
     Also print whether a run from the initial state reaches such a violation.
     """
-    told = law["refuted"]
-    say(f"REFUTED {law['law']} [{law['clause']}] at {step}")
+    told = invariant["refuted"]
+    say(f"REFUTED {invariant['law']} [{invariant['clause']}] at {step}")
     say("  before:")
     for line in told["before"]:
         say(f"    {line}")
     say(f"  {told['label']}:")
     for line in told["changes"] or ["nothing changes"]:
         say(f"    {line}")
-    if law["law"] in LAW_NAMES:
+    if invariant["law"] in INVARIANT_NAMES:
         say("  whoever reads this with that budget is answered so")
         return
-    if law["law"] == SHAPE:
+    if invariant["law"] == SHAPE:
         say("  no step is proved from the state after it, so the induction is not closed")
         return
-    trace = reach.traces.get(law["law"])
+    trace = reach.traces.get(invariant["law"])
     if trace is not None:
         steps = counted(len(trace.moves), "step")
         say(f"  reached: a run of {steps} from the start violates this invariant, see below")
     else:
-        states = ", ".join(f"{count:,} of {world}" for world, count in reach.worlds)
+        states = ", ".join(f"{count:,} of {scope}" for scope, count in reach.scopes)
         say(f"  not reached: no run violates this invariant in the searched states ({states})")
     if told["excluded_by"]:
         say(f"  invariants that exclude the state before: {', '.join(told['excluded_by'])}")
@@ -143,7 +144,11 @@ def print_refutation(step: str, law: Mapping[str, Any], reach: Reach) -> None:
 def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
     """Print a run from the initial state, headed by all invariants that the same steps break."""
     traces = sorted(reach.traces.items())
-    broken = [law for law, other in traces if tuple(move.label for move in other.moves) == labels]
+    broken = [
+        invariant
+        for invariant, other in traces
+        if tuple(move.label for move in other.moves) == labels
+    ]
     numbers = reach.numbers.get(trace.law.name)
     show = format_one_range if numbers is None else _format_with_merged_batches
     moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
@@ -158,9 +163,9 @@ def format_values(numbers: Mapping[str, int]) -> str:
     return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
 
 
-def _format_with_merged_batches(parts: Parts) -> Parts:
+def _format_with_merged_batches(variables: Parts) -> Parts:
     """Return a state formatted for display, with each batch's consecutive records shown as one."""
-    return format_one_range({name: collapse_batches(value) for name, value in parts.items()})
+    return format_one_range({name: collapse_batches(value) for name, value in variables.items()})
 
 
 def report_durability(
@@ -184,7 +189,7 @@ def report_durability(
             "repairs": list(repairs),
             "assumptions": durability.assumptions(asked),
             "replicas": asked.replicas,
-            "holes": durability.explaining_holes(outcome.refuted, repairs),
+            "holes": durability.explaining_bugs(outcome.refuted, repairs),
             **durability.covered_functions(results),
         },
     }

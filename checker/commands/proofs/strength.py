@@ -38,18 +38,18 @@ class DefectComparison:
     def prover_phrase(self) -> str:
         """A phrase that says where the prover catches the defect, or why it does not."""
         if self.refutation is not None:
-            return f"{self.refutation.law} at {self.refutation.step}"
+            return f"{self.refutation.invariant} at {self.refutation.step}"
         if self.is_no_longer_refuted:
             known = KNOWN[self.caught.record.name]
-            return f"NOT REFUTED any more: {known.law} at {known.step}"
+            return f"NOT REFUTED any more: {known.invariant} at {known.step}"
         return "it changes nothing that is proved"
 
     def as_json(self) -> dict[str, object]:
         """Return the comparison as a JSON object."""
         found = self.refutation
-        step, law = (None, None) if found is None else (found.step, found.law)
+        step, invariant = (None, None) if found is None else (found.step, found.invariant)
         name = self.caught.record.name
-        return {"name": name, "caught": self.strength, "step": step, "law": law}
+        return {"name": name, "caught": self.strength, "step": step, "law": invariant}
 
 
 def print_comparisons(compared: Sequence[DefectComparison]) -> None:

@@ -173,7 +173,7 @@ def _result_of_doubt(doubt: Doubt) -> Plain:
 
 
 def _is_refuted(results: Iterable[Any]) -> bool:
-    return any(law["refuted"] for result in results for law in result["laws"])
+    return any(invariant["refuted"] for result in results for invariant in result["laws"])
 
 
 def _is_undecided(results: Iterable[Any]) -> bool:
@@ -193,8 +193,8 @@ def _note_crashes(results: Sequence[Any], *, is_whole: bool) -> None:
             raise rule
         # It may return in an obligation that was not chosen.
         result["unknown"] = f"a rule fails whenever it is called: {rule}"
-        for law in result["laws"]:
-            law.update(verdict="unknown", unknown=result["unknown"])
+        for invariant in result["laws"]:
+            invariant.update(verdict="unknown", unknown=result["unknown"])
 
 
 def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int) -> list[Plain]:
@@ -269,7 +269,7 @@ def prove_until_refuted(
             METER.advance(result["step"])
             METER.show(f"{len(results)} of {len(names)} obligations, last: {result['step']}")
             is_late = sum(each["seconds"] for each in results.values()) >= limit
-            if is_late or any(law["refuted"] for law in result["laws"]):
+            if is_late or any(invariant["refuted"] for invariant in result["laws"]):
                 raise _EndError
 
         proof_run.prove_in_parallel(
@@ -326,13 +326,13 @@ def is_an_obligation(step: str) -> bool:
     return step not in {LARGE_RUNS, NEAR_RUNS}
 
 
-def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
+def print_refutation(step: str, invariant: Any) -> None:  # noqa: ANN401 - JSON
     """Print the run or the step that breaks a condition."""
     if is_an_obligation(step):
-        print_counterexample(law)
+        print_counterexample(invariant)
         return
-    shown = law["refuted"]
-    _print_wrapped(f"REFUTED by {shown['label']} [{law['clause']}]")
+    shown = invariant["refuted"]
+    _print_wrapped(f"REFUTED by {shown['label']} [{invariant['clause']}]")
     if step == NEAR_RUNS and shown["before"]:
         for line in shown["before"]:  # a story, which begins with the harm
             say(line)
@@ -346,10 +346,10 @@ def print_refutation(step: str, law: Any) -> None:  # noqa: ANN401 - JSON
         print_lines(["These are its last steps:", *(f"  {line}" for line in shown["before"])])
 
 
-def print_counterexample(law: Any) -> None:  # noqa: ANN401 - JSON
+def print_counterexample(invariant: Any) -> None:  # noqa: ANN401 - JSON
     """Print the step that breaks a condition."""
-    shown = law["refuted"]
-    _print_wrapped(f"REFUTED where {shown['label']} [{law['clause']}]")
+    shown = invariant["refuted"]
+    _print_wrapped(f"REFUTED where {shown['label']} [{invariant['clause']}]")
     _print_wrapped(
         "What happened: The proof allows the state below, and in that state this one step makes the"
         " sentence above false. The state need not be one that a run can reach."

@@ -75,8 +75,8 @@ def report_target(
         for result in tried:
             say(f"{result['step']:<32} {result['paths']:>7,} paths {result['seconds']:>7.1f} s")
         print_invariant_table(outcome, is_long=False)
-    for step, law in outcome.refuted:
-        target.print_refutation(step, law)
+    for step, invariant in outcome.refuted:
+        target.print_refutation(step, invariant)
     if is_by_step and (lines := list(reached.lines())):
         say("\n".join(lines))
     if not outcome.refuted:

@@ -14,7 +14,11 @@ from malachi_model.checker.support.output import claim_folder, complain, say, wr
 from malachi_model.checker.support.verdicts import conclude
 from malachi_model.checker.tools.compare import comparison
 from malachi_model.checker.tools.compare.checklist import comparison_checklist
-from malachi_model.checker.tools.compare.comparison import PARTS, CompareSelection, clause_sentences
+from malachi_model.checker.tools.compare.comparison import (
+    PARTS,
+    CompareSelection,
+    spec_rule_sentences,
+)
 from malachi_model.checker.tools.compare.comparison_report import ComparisonReport
 from malachi_model.checker.tools.compare.results import SIDES, Comparison
 from malachi_model.checker.tools.compare.target_edits import CHECK_THE_EDIT, has_edited_role
@@ -107,10 +111,10 @@ def compare(
             claim_folder(folder, "compare")
         if has_edited_role(pair.sources.paths) and not selection.scopes:
             announce_edit_of_target(is_alone=selection.is_only_of_the_target(pair))
-        clauses = clause_sentences(pair.old) | clause_sentences(pair.new)
+        rule_ids = spec_rule_sentences(pair.old) | spec_rule_sentences(pair.new)
         result = comparison.compare(pair, selection)
         conclusion = conclude(comparison_checklist(pair, selection, result))
-        broken = comparison.invariant_clauses(pair, result)
+        broken = comparison.invariant_spec_rules(pair, result)
     if folder is not None:
         save_cases(result, folder)
     report = ComparisonReport(
@@ -118,7 +122,7 @@ def compare(
         pair.new.name,
         result,
         conclusion,
-        clauses,
+        rule_ids,
         pair.is_identical,
         is_verbose,
         broken,

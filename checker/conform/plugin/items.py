@@ -191,20 +191,20 @@ class ScenarioPlayer:
 class ScenarioItem(pytest.Item):
     """A pytest item that plays one scenario."""
 
-    def __init__(self, *, scenario: Scenario, judge: ScenarioPlayer, **given: Any) -> None:  # noqa: ANN401 # pytest's own
+    def __init__(self, *, scenario: Scenario, player: ScenarioPlayer, **given: Any) -> None:  # noqa: ANN401 # pytest's own
         super().__init__(**given)
         self.scenario = scenario
-        self.judge = judge
+        self.player = player
         self.user_properties.append((ID, scenario.id))
         self.extra_keyword_matches |= {*scenario.clauses, *scenario.reported_profiles}
 
     def setup(self) -> None:
         """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""
         # Unlike a cleanup, a finalizer gets a report, also from a worker process.
-        self.session.addfinalizer(self.judge.finish)
+        self.session.addfinalizer(self.player.finish)
         text = ""
         try:
-            self.judge.welcome()
+            self.player.welcome()
         except Unstarted as error:
             text = str(error)
         except ScenarioFailure:
@@ -214,14 +214,16 @@ class ScenarioItem(pytest.Item):
 
     def runtest(self) -> None:
         """Play the scenario; fail if its result is unexpected, and xfail on a known failure."""
-        checked, judged = self.judge.play_scenario(self.scenario)
+        checked, judged = self.player.play_scenario(self.scenario)
         self.user_properties += [
             (LEVEL, checked.result.level or ""),
             (PROFILES, "+".join(self.scenario.reported_profiles)),
             (JUDGED, judged),
         ]
         if not checked.is_expected:
-            raise ScenarioFailure("\n".join(failure_with_rerun(checked, self.judge.settings.rerun)))
+            raise ScenarioFailure(
+                "\n".join(failure_with_rerun(checked, self.player.settings.rerun))
+            )
         if checked.known is not None:
             pytest.xfail(f"known: {checked.known.reason} ({checked.known.issue})")
 
@@ -261,10 +263,10 @@ class ConformNode(pytest.Collector):
 
 def scenario_items(parent: pytest.Collector, settings: ConformSettings) -> Iterator[ScenarioItem]:
     """Yield a test item for each scenario. They share one adapter until pytest exits."""
-    judge = ScenarioPlayer(settings)
-    parent.config.add_cleanup(judge.close)
+    player = ScenarioPlayer(settings)
+    parent.config.add_cleanup(player.close)
     for scenario in selected_scenarios(settings):
-        yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, judge=judge)
+        yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, player=player)
 
 
 class Evidence:

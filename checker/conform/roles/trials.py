@@ -21,7 +21,7 @@ from itertools import product
 from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.checker.conform.roles.checking.cast import Cast
 from malachi_model.checker.conform.roles.checking.last_messages import last_messages
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
 from malachi_model.checker.conform.roles.hosting.programs import (
     ProgramError,
     Programs,
@@ -43,11 +43,11 @@ from malachi_model.checker.model.cases.target_cases import why_impossible, why_n
 from malachi_model.checker.model.target.defects.seeding import Arrangement
 from malachi_model.checker.model.target.formats.codecs import WIRE_OF, Step
 from malachi_model.checker.model.target.invariants.harms import subject_of
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.statements import statement_of
 from malachi_model.checker.model.target.playing import wording
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.playing.stage import Stage, StageError, small_layout
 from malachi_model.checker.model.target.random.mixes import Dice
 from malachi_model.checker.model.target.random.random_runs import (
@@ -70,7 +70,7 @@ from malachi_model.reference.target.values import Address, Settings
 SHRINKING_SECONDS = 20
 LINES = "the rule that each event gets one valid answer"
 """What a program breaks that hangs, dies or writes nonsense."""
-SERVICE = frozenset(invariant.__name__ for invariant in SERVICE_INVARIANTS)
+LIVENESS = frozenset(invariant.__name__ for invariant in LIVENESS_INVARIANTS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,19 +150,19 @@ class Trial:
         """
         try:
             yield
-        except ClauseError as error:
+        except RuleViolationError as error:
             run = _interrupted_run(player)
             self.failure = self._failure(run, error.clauses, str(error), error.details)
         except ProgramError as error:
             failure = self._failure(_interrupted_run(player), LINES, str(error), ())
             raise AbortedRunError(error, failure) from None
-        except BreachError:
-            name, harm = player.breaches[0]
+        except ViolationError:
+            name, harm = player.violations[0]
             # Keep the liveness phase as one step. If shrinking could drop single deliveries from
             # it, even a correct program would fail.
-            steps = script() if name in SERVICE else [each.action for each in player.played]
+            steps = script() if name in LIVENESS else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
-            if name in SERVICE:
+            if name in LIVENESS:
                 answers = tuple(last_messages(player, self.cast.monitors, subject_of(harm)))
             rule = f"{name} ({statement_of(name).clause})"
             failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
@@ -310,7 +310,7 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
                     continue
                 taken.append(step)
                 if isinstance(step, Serve):
-                    was_liveness_required = Service(player, step).play()
+                    was_liveness_required = LivenessPhase(player, step).play()
                     why_unread = "" if was_liveness_required else why_not_read(player)
                 else:
                     player.do(step)

@@ -309,13 +309,15 @@ def is_fetch(message: Message) -> bool:
     return True
 
 
-def answer_fetch(message: Message, world: Backend, *, is_logged: bool) -> Message:
+def answer_fetch(message: Message, backend: Backend, *, is_logged: bool) -> Message:
     """Answer an adapter's `fetch` request with the control plane's view.
 
     With `is_logged` it is sent as the commands that build it. In the mode `memory` it is null.
     """
-    listed = world.as_log if is_logged else world.authority
-    return answer_message(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
+    listed = backend.as_log if is_logged else backend.authority
+    return answer_message(
+        message["id"], FETCHED.encode(None if backend.mode == "memory" else listed)
+    )
 
 
 def protocol_schema() -> Schema:

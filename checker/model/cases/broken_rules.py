@@ -1,4 +1,4 @@
-"""Finds the clause that a mismatch breaks, from the call and the field that differs."""
+"""Finds the rule that a mismatch breaks, from the call and the field that differs."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -22,23 +22,24 @@ OTHER: Mapping[str, str] = {
     "read": "RDG-3",
     "retention_expired": "HEA-22",
 }
-"""The calls whose main clause is not the first clause that their docstring cites.
+"""The calls whose main rule is not the first rule that their docstring cites.
 
-Each maps to its main clause.
+Each maps to its main rule.
 """
 
 
-def first_cited_clause(function: Callable[..., object]) -> str:
-    """Return the id of the first clause that a function's docstring cites."""
+def first_cited_spec_rule(function: Callable[..., object]) -> str:
+    """Return the id of the first rule that a function's docstring cites."""
     found = CITED.search(function.__doc__ or "")
     assert found is not None, f"{function.__name__} cites no rule"
     return found[1]
 
 
 CALLS: Mapping[str, str] = {
-    name: OTHER.get(name) or first_cited_clause(entry.function) for name, entry in ENTRIES.items()
+    name: OTHER.get(name) or first_cited_spec_rule(entry.function)
+    for name, entry in ENTRIES.items()
 }
-"""The main clause of each call, used when no more specific clause applies."""
+"""The main rule of each call, used when no more specific rule applies."""
 
 COMMANDS: Mapping[str, str] = {
     "create_topic": "RNG-5",
@@ -55,7 +56,7 @@ COMMANDS: Mapping[str, str] = {
     "begin_migration": "RNG-35",
     "end_migration": "RNG-35",
 }
-"""The clause that specifies the control plane's reply and new state, for each command."""
+"""The rule that specifies the control plane's reply and new state, for each command."""
 
 SENT: Mapping[str, str] = {
     "register_segment": "PRD-10",
@@ -63,7 +64,7 @@ SENT: Mapping[str, str] = {
     "split_range": "RNG-14",
     "merge_ranges": "RNG-14",
 }
-"""The clause that specifies the arguments that a frontend sends, for each command."""
+"""The rule that specifies the arguments that a frontend sends, for each command."""
 
 STATE: Mapping[str, str] = {
     "offsets": "ROL-44",
@@ -74,7 +75,7 @@ STATE: Mapping[str, str] = {
     "unrecovered": "RFR-25",
     "journal": "RFR-6",
 }
-"""Maps each field of a frontend's state to the clause reported when that field is wrong.
+"""Maps each field of a frontend's state to the rule reported when that field is wrong.
 
 `OF_CALL` overrides this for particular calls.
 """
@@ -125,10 +126,10 @@ OF_CALL: Mapping[tuple[str, str], str] = {
     ("produce", "replicate"): "PRD-15",
     ("read", "read"): "RDG-3",
 }
-"""Maps (call, field of the frontend) to the clause that says how the call changes it."""
+"""Maps (call, field of the frontend) to the rule that says how the call changes it."""
 
 VIEWS: Mapping[Mode, str] = {"memory": "RNG-41", "authoritative": "RNG-42", "raft": "RNG-43"}
-"""The clause that specifies a frontend's view, for each mode."""
+"""The rule that specifies a frontend's view, for each mode."""
 
 READS: Mapping[str, str] = {
     "primary": "RDG-7",
@@ -136,29 +137,29 @@ READS: Mapping[str, str] = {
     "offset": "RDG-2",
     "max": "RDG-9",
 }
-"""The clause that specifies each field of a read request."""
+"""The rule that specifies each field of a read request."""
 
 
-def clause_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
-    """Return the clause that a difference most likely violates, from its call and its path."""
+def spec_rule_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
+    """Return the rule that a difference most likely violates, from its call and its path."""
     path = difference.path
     match path.split(".", 1)[0].partition("[")[0]:
         case "effects":
-            return effect_clause(call, path)
+            return effect_spec_rule(call, path)
         case "state":
             part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
             of_view = VIEWS[mode] if part == "metadata" else STATE.get(part, CALLS[call.call])
             return OF_CALL.get((call.call, part), of_view)
         case "authority":
-            return control_plane_clause(call)
+            return control_plane_spec_rule(call)
         case "store":
             return "ROL-1" if ".fence" in path else "ROL-31"
         case _:
-            return reply_clause(call, difference)
+            return reply_spec_rule(call, difference)
 
 
-def reply_clause(call: CallLine, difference: Divergence) -> str:
-    """Return the id of the clause that a call's wrong reply most likely violates."""
+def reply_spec_rule(call: CallLine, difference: Divergence) -> str:
+    """Return the id of the rule that a call's wrong reply most likely violates."""
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
         return "RDG-16" if isinstance(waiting, list) and call.args["range"] in waiting else "RDG-41"
@@ -172,8 +173,8 @@ def reply_clause(call: CallLine, difference: Divergence) -> str:
             return {"0": "RDG-14", "1": "RDG-11", "2": "RDG-20"}[part[1]]
 
 
-def effect_clause(call: CallLine, path: str) -> str:
-    """Return the clause to report if a call's command, append or read is wrong or missing."""
+def effect_spec_rule(call: CallLine, path: str) -> str:
+    """Return the rule to report if a call's command, append or read is wrong or missing."""
     found = EFFECT.match(path)
     at, part, below = found.groups() if found else ("0", None, None)
     recorded = call.effects[int(at)] if int(at) < len(call.effects) else {}
@@ -190,8 +191,8 @@ def effect_clause(call: CallLine, path: str) -> str:
             return CALLS[call.call]
 
 
-def control_plane_clause(call: CallLine) -> str:
-    """Return the clause to cite if the control plane is in the wrong state after a call."""
+def control_plane_spec_rule(call: CallLine) -> str:
+    """Return the rule to cite if the control plane is in the wrong state after a call."""
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [command_tag(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal
 
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.broken_rules import clause_of
-from malachi_model.checker.model.cases.case_checker import CaseJudge, checked_invariants
+from malachi_model.checker.model.cases.broken_rules import spec_rule_of
+from malachi_model.checker.model.cases.case_checker import CaseChecker, checked_invariants
 from malachi_model.checker.model.cases.case_files import StepError, reject_unknown_keys, toml_value
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
@@ -202,7 +202,7 @@ class SavedMessages:
     def deliver(self, message: SavedMessage, step: MessageStep) -> MadeCall:
         """Deliver a batch or a fence to its store, with the step's faults; return the call."""
         body, running, faults = message.body, self.caller.machine, decode_answers(step.answers)
-        segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
+        segment_id, is_apart = body.segment_id, body.segment_id in running.backend.copies
         if isinstance(body, Roll):
             if faults:
                 raise MalformedError(
@@ -211,8 +211,8 @@ class SavedMessages:
             args = {"segment": segment_id, "start_offset": body.start_offset}
             if not is_apart:
                 return self.caller.call_with(message.frontend, "store_fence", args)
-            running.world, end, size = fence_replica(
-                running.world, segment_id, body.primary, body.start_offset
+            running.backend, end, size = fence_replica(
+                running.backend, segment_id, body.primary, body.start_offset
             )
             made = self.caller.as_made_call(message.frontend, "store_fence", args, Latch(end, size))
             return replace(made, args={**args, "broker": body.primary})
@@ -223,9 +223,9 @@ class SavedMessages:
             return self.caller.call_with(message.frontend, "store_append", args)
         fault = next((one for one in faults if one.applies_to(0, "")), None)
         settled = environment.perform_request(
-            running.world, as_effect(body), fault, running.world.authority, None
+            running.backend, as_effect(body), fault, running.backend.authority, None
         )
-        running.world = settled.world
+        running.backend = settled.backend
         self.caller.unrecorded = "a batch is answered otherwise than its one log would answer"
         return self.caller.as_made_call(message.frontend, "store_append", args, settled.answer)
 
@@ -268,8 +268,8 @@ def run_call_case(case: case_types.CallCase) -> CaseResult:
 def new_call_run(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
     names = checked_invariants()
-    if case.breaks is not None and case.breaks.law not in names:
-        raise MalformedError(unknown("invariant of calls named", case.breaks.law, names))
+    if case.breaks is not None and case.breaks.invariant not in names:
+        raise MalformedError(unknown("invariant of calls named", case.breaks.invariant, names))
     return CallCaseRun(case, keeps_states=keeps_states)
 
 
@@ -282,33 +282,33 @@ class CallCaseRun:
         self.caller.is_shown = keeps_states
         self.kept: dict[str, MadeCall] = {}
         self.messages = SavedMessages(self.caller)
-        self.judge = CaseJudge(self.caller.machine, case.plane)
+        self.checker = CaseChecker(self.caller.machine, case.plane)
         self.names = sorted({step.frontend for step in case.steps if isinstance(step, CallStep)})
         self.states = [self.state()]
         """The full state before the first step and, if states are kept, after each step."""
         self.writes: list[Write] = []
         self.taken: list[case_types.StepDone] = []
-        self.departures: list[case_types.CaseMismatch] = []
+        self.mismatches: list[case_types.CaseMismatch] = []
         self.broken: tuple[case_types.Violated, ...] = ()
 
     def result(self) -> CaseResult:
         """Run all steps, and return the result of the case."""
         for number, step in enumerate(self.case.steps, 1):
             self.run_and_check(number, step)
-        found = tuple(self.taken), tuple(self.departures), self.broken
+        found = tuple(self.taken), tuple(self.mismatches), self.broken
         return CaseResult(self.case, *found, summarize_writes(self.caller.machine, self.writes))
 
     def run_and_check(self, number: int, step: AnyStep) -> MadeCall | None:
         """Run a step, record what it changes and which checks fail, and return any call made."""
-        shown, logs = self.encoded_state(has_store=False), self.caller.machine.world.logs
+        shown, logs = self.encoded_state(has_store=False), self.caller.machine.backend.logs
         try:
-            self.judge.begin_step(self.caller_of(step))
+            self.checker.begin_step(self.caller_of(step))
             made = self.run_step(step)
             self.record_mismatches(number, step, made)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
         of_calls = differences("", shown, self.encoded_state(has_store=False))
-        changed = (*of_calls, *store_differences(logs, self.caller.machine.world.logs))
+        changed = (*of_calls, *store_differences(logs, self.caller.machine.backend.logs))
         said = tuple(
             f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
         )
@@ -317,7 +317,7 @@ class CallCaseRun:
             self.states.append(self.state())
         if made is not None:
             self.writes += writes_in(number, made)
-            self.broken += self.judge.check_step(
+            self.broken += self.checker.check_step(
                 number, made, is_planned=uses_earlier_message(step)
             )
         return made
@@ -377,8 +377,8 @@ class CallCaseRun:
         segment_id = recording_codecs.SEGMENT.decode(terms["segment"], "segment")
         reply: object = Ok()
         if step.fenced:
-            start = environment.start_of(running.world, segment_id)
-            running.world, end, size = fence_replica(running.world, segment_id, broker, start)
+            start = environment.start_of(running.backend, segment_id)
+            running.backend, end, size = fence_replica(running.backend, segment_id, broker, start)
             reply = Latch(end, size)
         else:
             holds = terms["holds"] = self.resolve_references(step.holds)
@@ -388,7 +388,7 @@ class CallCaseRun:
                 else recording_codecs.codec_for(tuple[Record, ...])
             )
             left = form.decode(holds, "holds")
-            running.world = change_replica(running.world, segment_id, broker, left)
+            running.backend = change_replica(running.backend, segment_id, broker, left)
         self.caller.unrecorded = "it tells replicas apart, and a recording has one log of a segment"
         return self.caller.as_made_call(
             step.replica, "replica", {"segment": segment_id}, reply, terms
@@ -416,7 +416,7 @@ class CallCaseRun:
         """Return all frontends, the control plane and the store. An unopened frontend is None."""
         machine = self.caller.machine
         fronts: dict[str, object] = {name: machine.frontends.get(name) for name in self.names}
-        return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
+        return fronts | {"plane": machine.backend.authority, "store": machine.backend.logs}
 
     def encoded_state(self, *, has_store: bool = True) -> dict[str, Term]:
         """Return the cluster's state as JSON, under each frontend's name, `plane` and `store`."""
@@ -450,12 +450,14 @@ class CallCaseRun:
         state, plane, store = self.caller.machine.encoded_state(made.frontend, has_store=has_store)
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
-            clause = clause_of(as_call_line(made), found, self.case.plane.mode)
+            spec_rule = spec_rule_of(as_call_line(made), found, self.case.plane.mode)
             who = f"{made.frontend} calls {made.call}"
             expected = abridged_json(found.expected)
             observed = abridged_json(found.observed)
-            mismatch = case_types.CaseMismatch(number, who, found.path, expected, observed, clause)
-            self.departures.append(mismatch)
+            mismatch = case_types.CaseMismatch(
+                number, who, found.path, expected, observed, spec_rule
+            )
+            self.mismatches.append(mismatch)
 
     def check_error_name(self, expected: Term, made: MadeCall) -> None:
         """Raise MalformedError if a step expects an error that is neither known nor injected."""

@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
 from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
-from malachi_model.checker.model.malachi.invariants.run_checker import RunJudge, why_not_judged
+from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import APPENDS, Instant
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in, is_unanswered
 from malachi_model.reference.calling import PendingRead
@@ -46,7 +46,7 @@ def why_not_in_cases(name: str) -> str | None:
     invariant = all_invariants()[name]
     if is_tempting(invariant) and name not in TEMPTING:
         return "it is known to be false, and what harms clients breaks another invariant"
-    calls = [each.calls for each in bindings_of(invariant) if each.judges != "question"]
+    calls = [each.calls for each in bindings_of(invariant) if each.subject_kind != "question"]
     if calls and all(each and not each & KINDS for each in calls):
         return "it is about what a caller or a coordinator does, for which a case has no step"
     return why_not_judged(name)
@@ -64,12 +64,12 @@ def take_snapshot(machine: Testbed, caller: str) -> Instant:
     In the mode `memory` there is no shared control plane, so the view of the frontend `caller` is
     used.
     """
-    world, front = machine.world, machine.frontends.get(caller)
-    plane = front.view if world.mode == "memory" and front is not None else world.authority
-    return Instant(plane, world.copies, world.logs)
+    backend, front = machine.backend, machine.frontends.get(caller)
+    plane = front.view if backend.mode == "memory" and front is not None else backend.authority
+    return Instant(plane, backend.copies, backend.logs)
 
 
-class CaseJudge:
+class CaseChecker:
     """Checks the invariants on each step of a case that lists calls.
 
     In the mode `memory`, frontends share no control plane, so each is checked as a separate run.
@@ -77,7 +77,7 @@ class CaseJudge:
 
     def __init__(self, machine: Testbed, plane: Plane) -> None:
         self.machine, self.plane = machine, plane
-        self._judges: dict[str, RunJudge] = {}
+        self._checkers: dict[str, RunChecker] = {}
         self._reported: set[str] = set()
         self._ends: dict[SegmentId, dict[Broker, Offset]] = {}
         """The end offset of each replica that was fenced individually, by segment."""
@@ -87,15 +87,15 @@ class CaseJudge:
         """For each saved snapshot, how many commands of each frontend had been accepted by then."""
         self.begin_step("")
 
-    def judge_for(self, caller: str) -> RunJudge:
+    def checker_for(self, caller: str) -> RunChecker:
         """Return the invariant checker for a frontend's calls, creating it if needed.
 
         All frontends share one, except in the mode `memory`.
         """
         name = caller if self.plane.mode == "memory" else ""
-        if name not in self._judges:
-            self._judges[name] = RunJudge(self.plane.mode, self.plane.policies, TEMPTING)
-        return self._judges[name]
+        if name not in self._checkers:
+            self._checkers[name] = RunChecker(self.plane.mode, self.plane.policies, TEMPTING)
+        return self._checkers[name]
 
     def begin_step(self, caller: str) -> None:
         """Save the state before a step of the frontend `caller`, for `check_step`."""
@@ -119,18 +119,18 @@ class CaseJudge:
         made_up = [
             at for at, each in placed if not (each.is_true or isinstance(each.reply, Failed))
         ]
-        after, judge = take_snapshot(self.machine, self._caller), self.judge_for(self._caller)
+        after, checker = take_snapshot(self.machine, self._caller), self.checker_for(self._caller)
         found = []
         failovers = self._failover_events(event)
-        for invariant, findings in judge.check_event(
+        for invariant, findings in checker.check_event(
             event, self._before, after, failovers, made_up
         ):
             name, known = invariant.__name__, finding_named(findings[0]) if findings else None
             if name not in self._reported:
                 self._reported.add(name)
                 title = None if known is None else f"{known.name} {known.title}"
-                clause = clause_cited(invariant)
-                found.append(Violated(number, name, clause, in_words(invariant), title))
+                rule_id = clause_cited(invariant)
+                found.append(Violated(number, name, rule_id, in_words(invariant), title))
         return tuple(found)
 
     def _as_event(self, made: MadeCall, before: Frontend | None, *, is_planned: bool) -> AnyEvent:
@@ -159,7 +159,7 @@ class CaseJudge:
         it, if its journal still holds them all.
         """
         name, unread = made.args["snapshot"], made.args["unreachable"]
-        view, since = self.machine.world.authority, list[Command]()
+        view, since = self.machine.backend.authority, list[Command]()
         if name is not None:
             view, at = self.machine.snapshot(name), self._read_at[name].get(made.frontend, 0)
             took = self._took.get(made.frontend, [])[at:]
@@ -175,7 +175,7 @@ class CaseJudge:
         if not isinstance(made.reply, Latch):
             return OuterEvent("store_copy", args)
         self._ends.setdefault(segment_id, {})[broker] = made.reply.end
-        start = start_of(self.machine.world, segment_id)
+        start = start_of(self.machine.backend, segment_id)
         return OuterEvent("store_fence", args | {"start_offset": start}, made.reply)
 
     def _failover_events(self, event: AnyEvent) -> Iterator[OuterEvent]:

@@ -24,10 +24,10 @@ NONE: terms.Term = {"none": True}
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
 CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
-WORLD = ("scope", "defect", "finding", "remedy")
+SETUP_KEYS = ("scope", "defect", "finding", "remedy")
 PLANE = ("mode", "vnodes", "policies")
 BREAKS = ("law", "step", "loop")
-WORLD_STEP = ("step", "outcome", "state")
+SCOPE_STEP_KEYS = ("step", "outcome", "state")
 BY_PATH = ("reply_at", "state", "plane", "store")
 EXPECTED = ("reply", "effects", *BY_PATH)
 CALL_STEP = ("frontend", "call", "args", "answers", "keep", *EXPECTED)
@@ -155,9 +155,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         written = tuple(fields(restore_none(each), "a step") for each in steps)
         return case_types.TargetCase(heading, layout, written, breaks, defect)
     if "world" in term:
-        world = parse_scope_table(fields(term["world"], "world"))
+        setup = parse_scope_table(fields(term["world"], "world"))
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
-        return ScopeCase(heading, world, taken, breaks)
+        return ScopeCase(heading, setup, taken, breaks)
     said = fields(term["plane"], "plane")
     reject_unknown_keys(said, PLANE, "plane")
     plane = trace.parse_plane(
@@ -168,9 +168,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
 
 
 def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
-    """Parse the name, the description and the cited clauses of a case."""
+    """Parse the name, the description and the cited rules of a case."""
     cited = tuple(text(each, "clauses") for each in items(term.get("clauses", []), "clauses"))
-    known = {clause.id for clause in clauses()}
+    known = {spec_rule.id for spec_rule in clauses()}
     for each in cited:
         if each not in known:
             raise terms.MalformedError(unknown("clause", each, sorted(known)))
@@ -181,7 +181,7 @@ def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
 
 def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
     """Parse a case's `[world]` table: a scope, and at most one defect, finding or remedy."""
-    reject_unknown_keys(term, WORLD, "world")
+    reject_unknown_keys(term, SETUP_KEYS, "world")
     named = {key: text(value, f"world.{key}") for key, value in term.items()}
     if "scope" not in named:
         raise terms.MalformedError("world.scope is missing")
@@ -207,7 +207,7 @@ def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
 def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.ScopeStep:
     """Parse one step of a case that runs in a scope. Raises StepError."""
     try:
-        reject_unknown_keys(term, WORLD_STEP, "the step")
+        reject_unknown_keys(term, SCOPE_STEP_KEYS, "the step")
         expected = fields(term.get("state", {}), "state")
         name = text(field(term, "step", ""), "step")
         outcome = text(term["outcome"], "outcome") if "outcome" in term else None
@@ -360,7 +360,7 @@ def _case_lines(case: Case) -> Iterator[str]:
         name = "world" if isinstance(case, ScopeCase) else "plane"
         yield from _toml_table(name, _setup_table(case))
     if case.breaks is not None:
-        said: dict[str, terms.Term] = {"law": case.breaks.law, "step": case.breaks.step}
+        said: dict[str, terms.Term] = {"law": case.breaks.invariant, "step": case.breaks.step}
         if case.breaks.loop is not None:
             said["loop"] = case.breaks.loop
         yield ""
@@ -386,12 +386,12 @@ def _target_lines(case: case_types.TargetCase) -> Iterator[str]:
 def _setup_table(case: ScopeCase | case_types.CallCase) -> dict[str, terms.Term]:
     """Return the content of a case's `[world]` or `[plane]` table."""
     if isinstance(case, ScopeCase):
-        world = case.world
+        setup = case.setup
         named: dict[str, terms.Term] = {
-            "scope": world.scope,
-            "defect": world.defect,
-            "finding": world.finding,
-            "remedy": world.remedy,
+            "scope": setup.scope,
+            "defect": setup.defect,
+            "finding": setup.finding,
+            "remedy": setup.remedy,
         }
         return {key: value for key, value in named.items() if value is not None}
     return trace.encode_plane(case.plane)

@@ -15,13 +15,13 @@ FORMAT = "malachi-case/1"
 
 @dataclass(frozen=True, slots=True)
 class Heading:
-    """The name, description and cited clauses of a case."""
+    """The name, description and cited rules of a case."""
 
     name: str
     about: str = ""
     """One sentence that says what the case shows."""
     clauses: tuple[str, ...] = ()
-    """The ids of the specification's clauses that the case is about."""
+    """The ids of the specification's rules that the case is about."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Setup:
 class Breaks:
     """The invariant that a case expects to break, and the step at which it must break."""
 
-    law: str
+    invariant: str
     step: int
     """The number of the step that must break the invariant, counted from 1."""
     loop: int | None = None
@@ -64,7 +64,7 @@ class ScopeCase:
     """A case whose steps are those of a named scope."""
 
     heading: Heading
-    world: Setup
+    setup: Setup
     steps: tuple[ScopeStep, ...]
     breaks: Breaks | None = None
 
@@ -187,12 +187,12 @@ class CaseMismatch:
     expected: str
     got: str
     clause: str | None = None
-    """The clause that specifies the value, if it is known."""
+    """The rule that specifies the value, if it is known."""
 
     def text(self) -> str:
-        """Return the message for this mismatch, quoting its clause if there is one."""
+        """Return the message for this mismatch, quoting its rule if there is one."""
         said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
-        return said if self.clause is None else f"{said}\n  {quote_clause(self.clause)}"
+        return said if self.clause is None else f"{said}\n  {quote_spec_rule(self.clause)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,22 +200,32 @@ class Violated:
     """An invariant that a step breaks."""
 
     step: int
-    law: str
+    invariant: str
     clause: str
     sentence: str
     finding: str | None = None
     """The known finding of the documented protocol that this violation shows, if any."""
 
     def text(self) -> str:
-        """Return the message for this violation, with its clause and any known finding."""
+        """Return the message for this violation, with its rule and any known finding."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
-        said = f"{where} {self.law} [{self.clause}]: {self.sentence}"
+        said = f"{where} {self.invariant} [{self.clause}]: {self.sentence}"
         with suppress(KeyError):  # A user's own invariant need not have a rule.
-            said += f"\n  {quote_clause(self.clause)}"
+            said += f"\n  {quote_spec_rule(self.clause)}"
         if self.finding is None:
             return said
         name = self.finding.partition(" ")[0]
         return f"{said}\n  known counterexample {self.finding}: see `malachi-model findings {name}`"
+
+    def as_json(self) -> dict[str, object]:
+        """Return this as an object of the JSON report."""
+        return {
+            "step": self.step,
+            "law": self.invariant,
+            "clause": self.clause,
+            "sentence": self.sentence,
+            "finding": self.finding,
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,7 +257,7 @@ class CaseResult:
 
     case: Case
     taken: tuple[StepDone, ...]
-    departures: tuple[CaseMismatch, ...]
+    mismatches: tuple[CaseMismatch, ...]
     broken: tuple[Violated, ...]
     """The broken invariants, each with the step that first breaks it.
 
@@ -298,15 +308,15 @@ class CaseResult:
         """
         if self.breaks is None:
             return not self.broken
-        said = (self.breaks.step, self.breaks.law)
-        return said in {(each.step, each.law) for each in self.broken}
+        said = (self.breaks.step, self.breaks.invariant)
+        return said in {(each.step, each.invariant) for each in self.broken}
 
     @property
     def verdict(self) -> Verdict:
         """The overall verdict of the case."""
         if not self.breaks_as_expected:
             return "broken" if self.broken else "unbroken"
-        if self.departures:
+        if self.mismatches:
             return "departs"
         return "undecided" if self.why_undecided else "as expected"
 
@@ -323,6 +333,6 @@ def _expectations_in(step: ScopeStep | AnyStep | Mapping[str, Term]) -> int:
     )
 
 
-def quote_clause(clause: str) -> str:
-    """Return a clause's id followed by its sentence from the specification."""
-    return f"{clause}: {sentence_of(clause)}"
+def quote_spec_rule(rule_id: str) -> str:
+    """Return a rule's id followed by its sentence from the specification."""
+    return f"{rule_id}: {sentence_of(rule_id)}"

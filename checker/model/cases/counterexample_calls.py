@@ -51,9 +51,9 @@ def transcript_of(
     for mode in modes:
         plane, is_exact = Plane(mode, tokens, policies), is_scripted(model.name)
         made = Transcript(name, plane, has_replicas=has_replicas, is_exact=is_exact)
-        if made.add_run(first, played).departs_at is None:
+        if made.add_run(first, played).mismatch_at is None:
             return made
-        best = max(best or made, made, key=lambda each: each.departs_at or 0)
+        best = max(best or made, made, key=lambda each: each.mismatch_at or 0)
     assert best is not None, "there are modes"
     return best
 

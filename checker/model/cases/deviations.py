@@ -1,8 +1,8 @@
 """The table of the known ways in which a recorded frontend differs from the reference.
 
-Each entry (a deviation) names the violated clause, the call, the first field that differs, and the
-rule that the frontend follows instead. An entry explains a mismatch if the reference, run with that
-rule, gives the recorded result. Any other mismatch stays unexplained.
+Each entry (a deviation) names the violated spec rule, the call, the first field that differs, and
+the rule that the frontend follows instead. An entry explains a mismatch if the reference, run with
+that rule, gives the recorded result. Any other mismatch stays unexplained.
 
 The table also lists the recordings that it was derived from, with their numbers of calls.
 """
@@ -86,7 +86,7 @@ class Deviation:
     path: str
     """The path of the first value in which the call differs, without indices in brackets."""
     rule: str
-    """The rule that the frontend follows instead of the clause. `RULES` has code for it."""
+    """The rule that the frontend follows instead of the spec rule. `RULES` has code for it."""
     reason: str
     """Why the frontend is wrong here, and not the reference."""
     seen_in: str = ""
@@ -180,7 +180,7 @@ def parse_deviation(term: terms.Term, name: str) -> Deviation:
     }
     if (words["call"], words["rule"]) not in RULES:
         raise terms.wrong_value(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
-    return Deviation(**{**words, "clause": parse_clause_id(found, name)})
+    return Deviation(**{**words, "clause": parse_rule_id(found, name)})
 
 
 def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
@@ -191,8 +191,8 @@ def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
     return words
 
 
-def parse_clause_id(found: dict[str, terms.Term], name: str) -> str:
-    """Return a deviation's clause id; raise MalformedError if the specification lacks it."""
+def parse_rule_id(found: dict[str, terms.Term], name: str) -> str:
+    """Return a deviation's rule id; raise MalformedError if the specification lacks it."""
     named = required_text(found, "clause", name)
     try:
         return clause_of(named).id

@@ -124,7 +124,7 @@ class ExportedRun:
     """The run's calls as a recording in JSON Lines; None if they cannot be recorded."""
     why_not: str = ""
     """Why the run cannot be exported as a recording; empty if it can."""
-    departs_at: int | None = None
+    mismatch_at: int | None = None
     """The first step after which the recorded calls no longer reproduce the run, or None."""
     case: str | None = None
     """The text of a case file with the run's calls; None unless the scope is scripted.
@@ -143,15 +143,15 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
     try:
         recorded = transcript_of(model, trace, name)
         calls = as_recording(recorded.caller.header, recorded.caller.called)
-        exported = ExportedRun(itf_text(content), calls, departs_at=recorded.departs_at)
+        exported = ExportedRun(itf_text(content), calls, mismatch_at=recorded.mismatch_at)
     except MalformedError as error:
         exported = ExportedRun(itf_text(content), None, str(error))
     if not is_scripted(model.name):
         return exported
     with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
         made = transcript_of(model, trace, name, has_replicas=True)
-        if made.departs_at is not None:  # later steps would script answers that no longer fit
-            taken = trace.moves[: made.departs_at - has_ring_changed(trace, made.departs_at)]
+        if made.mismatch_at is not None:  # later steps would script answers that no longer fit
+            taken = trace.moves[: made.mismatch_at - has_ring_changed(trace, made.mismatch_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
         text = case_files.case_to_toml(cut_at_violation(made.as_case(Heading(name, about))))
         return replace(exported, case=text)
@@ -163,7 +163,7 @@ def cut_at_violation(case: CallCase) -> CallCase:
     broken = run_call_case(case).broken
     if not broken:
         return case
-    breaks = Breaks(broken[0].law, broken[0].step)
+    breaks = Breaks(broken[0].invariant, broken[0].step)
     return replace(case, steps=case.steps[: broken[0].step], breaks=breaks)
 
 

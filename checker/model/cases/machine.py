@@ -84,7 +84,7 @@ REFUSED: Term = {"raise": "ArgumentError"}
 class Testbed:
     """The simulated cluster of one recording or case: frontends, control plane and stores."""
 
-    world: Backend
+    backend: Backend
     repairs: frozenset[str] = frozenset()
     frontends: dict[str, Frontend] = field(default_factory=dict)
     opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
@@ -96,7 +96,7 @@ class Testbed:
 
     def __post_init__(self) -> None:
         """Keep the initial control plane, which each frontend starts from in the mode `memory`."""
-        self.empty = self.world.authority
+        self.empty = self.backend.authority
 
     @property
     def rules(self) -> Rules:
@@ -106,7 +106,11 @@ class Testbed:
     def copy(self) -> "Testbed":
         """Return a cluster in the same state, on which calls leave this one unchanged."""
         other = Testbed(
-            self.world, self.repairs, dict(self.frontends), dict(self.opened), dict(self.snapshots)
+            self.backend,
+            self.repairs,
+            dict(self.frontends),
+            dict(self.opened),
+            dict(self.snapshots),
         )
         other.empty = self.empty
         return other
@@ -133,14 +137,14 @@ class Testbed:
         """Encode frontend `name`, the control plane and, if `has_store`, the store as JSON."""
         front = self.frontends.get(name)
         state = None if front is None else STATE.encode(front)
-        plane = PLANE.encode(self.world.authority)
-        return state, plane, STORE.encode(self.world.logs) if has_store else None
+        plane = PLANE.encode(self.backend.authority)
+        return state, plane, STORE.encode(self.backend.logs) if has_store else None
 
 
 def new_testbed(header: Preamble) -> Testbed:
     """Return the simulated cluster in the initial state that a recording's header describes."""
-    world = new_backend(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
-    return Testbed(replace(world, repairs=header.repairs & OF_PLANE), header.repairs)
+    backend = new_backend(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
+    return Testbed(replace(backend, repairs=header.repairs & OF_PLANE), header.repairs)
 
 
 @dataclass(slots=True)
@@ -172,12 +176,12 @@ class CallContext:
     @property
     def is_memory_mode(self) -> bool:
         """Whether the mode is `memory`, in which each frontend is its own control plane."""
-        return self.machine.world.mode == "memory"
+        return self.machine.backend.mode == "memory"
 
     @property
     def authority(self) -> View:
         """The current state of the control plane."""
-        return self.environment.world.authority
+        return self.environment.backend.authority
 
     def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command from the view `held`; return the frontend's next view and the reply."""
@@ -200,7 +204,7 @@ class CallSpec:
     """
 
     function: Callable[..., object]
-    """The function that implements the call. Its docstring names the call's clause."""
+    """The function that implements the call. Its docstring names the call's rule."""
     run: Run
     arguments: recorded_calls.Arguments
     write: Callable[[Any], Term]
@@ -242,7 +246,7 @@ def do_call(
             raise rule from error
         return {"raise": f"{type(error).__name__} in the reference: {error}"}
     finally:
-        turn.machine.world = turn.environment.world
+        turn.machine.backend = turn.environment.backend
     return write_reply(turn.reply) if isinstance(turn.reply, Refusal) else entry.write(turn.reply)
 
 
@@ -338,7 +342,7 @@ def snapshot(turn: CallContext, name: str) -> Ok:
 
 def authority_command(turn: CallContext, command: Command) -> CommandReply:
     """[RNG-4] Send a command straight to the control plane, as a third party would."""
-    turn.environment.world, reply = apply_outside_command(turn.environment.world, command)
+    turn.environment.backend, reply = apply_outside_command(turn.environment.backend, command)
     return reply
 
 
@@ -346,8 +350,8 @@ def store_fence(
     turn: CallContext, segment: SegmentId, start_offset: Offset = FIRST
 ) -> Latch | Refusal:
     """[ROL-1] Fence a log permanently, and return its end offset and size in bytes."""
-    turn.environment.world, end, size = fence_segment_log(
-        turn.environment.world, segment, start_offset
+    turn.environment.backend, end, size = fence_segment_log(
+        turn.environment.backend, segment, start_offset
     )
     return Latch(end, size)
 
@@ -356,8 +360,8 @@ def store_append(
     turn: CallContext, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
     """[ROL-2] Append a batch directly to a segment's log, unless the log is fenced."""
-    world = turn.environment.world
-    turn.environment.world, reply = append_to_log(world, segment, base_offset, records)
+    backend = turn.environment.backend
+    turn.environment.backend, reply = append_to_log(backend, segment, base_offset, records)
     return reply
 
 
@@ -365,16 +369,16 @@ def store_force(
     turn: CallContext, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
     """[ROL-31] Append a batch even if the log is fenced. The fence keeps its old end offset."""
-    world = turn.environment.world
-    turn.environment.world, reply = append_to_log(
-        world, segment, base_offset, records, is_forced=True
+    backend = turn.environment.backend
+    turn.environment.backend, reply = append_to_log(
+        backend, segment, base_offset, records, is_forced=True
     )
     return reply
 
 
 def store_drop(turn: CallContext, segment: SegmentId) -> Ok:
     """[ROL-34] Delete a segment's log from the store, together with any fence on it."""
-    turn.environment.world = drop_segment(turn.environment.world, segment)
+    turn.environment.backend = drop_segment(turn.environment.backend, segment)
     return Ok()
 
 
@@ -528,7 +532,7 @@ class CaseCaller:
         """Make a call with JSON arguments, record it and return it. Raises MalformedError."""
         given, entry = dict(terms), CALLS[name]
         entry.check_args({**given, "fault": {}} if faults else given)
-        environment = Environment(self.machine.world, faults)
+        environment = Environment(self.machine.backend, faults)
         effects = Callbacks({kind: getattr(environment, kind) for kind in KINDS.values()})
         turn = CallContext(self.machine, frontend, environment, effects=effects)
         try:

@@ -11,7 +11,7 @@ from sys import intern
 from typing import Any, Literal
 
 from malachi_model.checker.model.cases import recordings, value_paths
-from malachi_model.checker.model.cases.broken_rules import clause_of
+from malachi_model.checker.model.cases.broken_rules import spec_rule_of
 from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
 from malachi_model.checker.model.cases.machine import (
     CallContext,
@@ -104,29 +104,29 @@ def replay_call(
     entry = call_spec_named(call.call)
     entry.check_args(call.args)
     seen.update(call)
-    world, front = machine.world, machine.frontends.get(call.frontend)
+    backend, front = machine.backend, machine.frontends.get(call.frontend)
     places = call_differences(machine, call, seen)
-    if not places or (front is not None and try_alternatives(machine, call, seen, world, front)):
+    if not places or (front is not None and try_alternatives(machine, call, seen, backend, front)):
         return AGREES
     kinds = (each for each in known if try_deviation(each, machine, call, seen, places[0]))
     explaining = next(kinds, None)
-    lacking = None if front is None else lacking_repair(machine, call, seen, world, front)
+    lacking = None if front is None else lacking_repair(machine, call, seen, backend, front)
     adopt_recorded_state(machine, call, seen)
     return Replayed(places, explaining, lacking)
 
 
 def lacking_repair(
-    machine: Testbed, call: CallLine, seen: LastSeen, world: Backend, front: Frontend
+    machine: Testbed, call: CallLine, seen: LastSeen, backend: Backend, front: Frontend
 ) -> str | None:
     """Return a required repair that a differing call lacks; None if it is wrong in another way.
 
-    `world` and `front` are the state before the call.
+    `backend` and `front` are the state before the call.
     """
 
     def agrees_with(repairs: frozenset[str]) -> bool:
         """Return whether the call matches a reference that has only these repairs."""
         other = machine.copy()
-        other.repairs, other.world = repairs, replace(world, repairs=repairs & OF_PLANE)
+        other.repairs, other.backend = repairs, replace(backend, repairs=repairs & OF_PLANE)
         other.frontends[call.frontend] = front
         return not call_differences(other, call, seen)
 
@@ -140,22 +140,22 @@ def lacking_repair(
 
 
 def try_alternatives(
-    machine: Testbed, call: CallLine, seen: LastSeen, world: Backend, front: Frontend
+    machine: Testbed, call: CallLine, seen: LastSeen, backend: Backend, front: Frontend
 ) -> bool:
     """Replay a call in each allowed alternative way, and return whether one matches.
 
     Malachi's documentation can be read in several ways for some calls, and each is tried. If one
-    matches, the replay continues from its result. `world` and `front` are the state before the
+    matches, the replay continues from its result. `backend` and `front` are the state before the
     call.
     """
-    after = machine.world, machine.frontends[call.frontend]
+    after = machine.backend, machine.frontends[call.frontend]
     for chosen in alternative_sets(
         "drop_stale_active_segments" if call.call == "refresh" else call.call, front
     ):
-        machine.world, machine.frontends[call.frontend] = world, front
+        machine.backend, machine.frontends[call.frontend] = backend, front
         if not call_differences(machine, call, seen, runner_with(call.call, compose_rules(chosen))):
             return True
-    machine.world, machine.frontends[call.frontend] = after
+    machine.backend, machine.frontends[call.frontend] = after
     return False
 
 
@@ -166,7 +166,7 @@ def try_deviation(
     return (
         kind.call == call.call
         and kind.path == value_paths.without_indices(first.path)
-        and kind.clause == clause_of(call, first, machine.world.mode)
+        and kind.clause == spec_rule_of(call, first, machine.backend.mode)
         and not call_differences(machine, call, seen, kind.run)
     )
 
@@ -178,7 +178,7 @@ def call_differences(
 
     `way`, if given, runs the call in place of the reference's function.
     """
-    environment = RecordedEnvironment(machine.world, call)
+    environment = RecordedEnvironment(machine.backend, call)
     turn = CallContext(machine, call.frontend, environment)
     reply = do_call(turn, call_spec_named(call.call), call.args, way)
     state, authority, store = machine.encoded_state(call.frontend)
@@ -207,8 +207,8 @@ class RecordedEnvironment(Environment):
     that is noted as a difference, and the call continues with the recorded answer.
     """
 
-    def __init__(self, world: Backend, call: CallLine) -> None:
-        super().__init__(world, recorded_faults(call.args))
+    def __init__(self, backend: Backend, call: CallLine) -> None:
+        super().__init__(backend, recorded_faults(call.args))
         self.differences: list[Divergence] = []
         self._call = call
 
@@ -241,7 +241,7 @@ class RecordedEnvironment(Environment):
 
 def adopt_recorded_state(machine: Testbed, call: CallLine, seen: LastSeen) -> None:
     """Overwrite the replay's state with the recorded state, wherever the two differ."""
-    world = machine.world
+    backend = machine.backend
     state, authority, store = machine.encoded_state(call.frontend)
     # A frontend whose state is not shown goes on with its own.
     if call.state is not None and (state != call.state or call.has_flags):
@@ -249,12 +249,12 @@ def adopt_recorded_state(machine: Testbed, call: CallLine, seen: LastSeen) -> No
         running = held or Frontend(machine.options(call.frontend), machine.empty)
         machine.frontends[call.frontend] = shown.read_frontend(call.state, running)
     if authority != seen.authority or call.has_flags:
-        world = replace(
-            world, authority=shown.read_view(seen.authority, world.authority, "authority")
+        backend = replace(
+            backend, authority=shown.read_view(seen.authority, backend.authority, "authority")
         )
     if store != seen.store or call.has_flags:
-        world = replace(world, logs=shown.read_logs(seen.store, world.logs))
-    machine.world = world
+        backend = replace(backend, logs=shown.read_logs(seen.store, backend.logs))
+    machine.backend = backend
 
 
 SCHEMA = "malachi-model/replay/1"
@@ -279,7 +279,7 @@ class CallDifference:
     frontend: str
     call: str
     clause: str
-    """The clause that the first difference is about."""
+    """The rule that the first difference is about."""
     places: tuple[Divergence, ...]
     """Every difference of the call, in order."""
 
@@ -289,7 +289,7 @@ class CallDifference:
         return self.places[0]
 
     def text(self) -> str:
-        """Format the mismatch: its location, the expected and observed values, and the clause."""
+        """Format the mismatch: its location, the expected and observed values, and the rule."""
         first = self.first
         more = len(self.places) - 1
         who = f"{self.call} of {self.frontend} (call {self.n})"
@@ -315,7 +315,7 @@ class KnownDeviation:
     deviation: str
     """The name of the deviation in the table."""
     clause: str
-    """The clause that the recorded frontend violates."""
+    """The rule that the recorded frontend violates."""
 
 
 ROWS = ("known", "stale", "malformed", "unselected", "without_footer")
@@ -555,13 +555,13 @@ def is_in_deviation_table(header: Preamble, stem: str, deviations: Deviations) -
 def call_mismatch(
     trace: Recording, header: Preamble, call: CallLine, places: tuple[Divergence, ...]
 ) -> CallDifference:
-    """Describe a recorded call's mismatch, with the clause that its first difference breaks."""
+    """Describe a recorded call's mismatch, with the rule that its first difference breaks."""
     return CallDifference(
         file=str(trace.path),
         line=call.line,
         n=call.n,
         frontend=call.frontend,
         call=call.call,
-        clause=clause_of(call, places[0], header.plane.mode),
+        clause=spec_rule_of(call, places[0], header.plane.mode),
         places=places,
     )

@@ -36,7 +36,7 @@ from malachi_model.checker.search.model import (
     Step,
     StepLaw,
 )
-from malachi_model.checker.search.report import NO_DEAD_END, LawReport, Move, Trace
+from malachi_model.checker.search.report import NO_DEAD_END, InvariantReport, Move, Trace
 from malachi_model.checker.search.tables import applies_to_step, run_rule, step_invariant_holds
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.differences import diff_lines, differences, shown
@@ -66,56 +66,57 @@ class CaseModel:
     """Converts a state to its displayed form, to which a case's paths refer."""
 
 
-def case_model(world: Setup, law: str = "") -> CaseModel:
+def case_model(setup: Setup, invariant: str = "") -> CaseModel:
     """Build the model that a case names. Raises MalformedError for an unknown name.
 
-    `law` is the invariant that the case expects to break. If the case names a defect or a finding,
-    the model checks only `law` and the invariant of that defect or finding. A violation of `law` is
-    reported even if it is a known finding, except in a script with `steps`.
+    `invariant` is the invariant that the case expects to break. If the case names a defect or a
+    finding, the model checks only `invariant` and the invariant of that defect or finding. A
+    violation of `invariant` is reported even if it is a known finding, except in a script with
+    `steps`.
     """
-    scope = scope_named(world.scope)
+    scope = scope_named(setup.scope)
     if scope is None:
-        raise MalformedError(no_such_scope(world.scope))
-    model, own = model_and_target(world, scope)
-    if law and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
+        raise MalformedError(no_such_scope(setup.scope))
+    model, own = model_and_target(setup, scope)
+    if invariant and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
         checks = all_checks(model_named(scope.name))
-        strict = {each.name: each for each in checks if each.name == law}
+        strict = {each.name: each for each in checks if each.name == invariant}
         kinds: dict[str, Any] = {
             kind: tuple(strict.get(each.name, each) for each in getattr(model, kind))
             for kind in ("laws", "step_laws", "progress")
         }
         model = replace(model, **kinds)
-    return CaseModel(judged_by(model, {own, law}) if own else model, scope.show)
+    return CaseModel(judged_by(model, {own, invariant}) if own else model, scope.show)
 
 
-def model_and_target(world: Setup, scope: Scope) -> tuple[Model, str]:
+def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
     """Return a case's model with all invariants, and the name of the one that should break.
 
     That is the invariant of the case's defect or finding. The name is empty if the case has
     neither.
     """
-    if world.finding in CORRECTED:
-        world = replace(world, defect=world.finding, finding=None)
-    if world.remedy in CORRECTED:
-        world = replace(world, remedy=None)
-    if world.defect is not None:
-        defect = defect_named(world.defect)
+    if setup.finding in CORRECTED:
+        setup = replace(setup, defect=setup.finding, finding=None)
+    if setup.remedy in CORRECTED:
+        setup = replace(setup, remedy=None)
+    if setup.defect is not None:
+        defect = defect_named(setup.defect)
         if defect is None:
             names = [each.name for each in DEFECTS]
-            raise MalformedError(unknown("defect", world.defect, names, "malachi-model defects"))
+            raise MalformedError(unknown("defect", setup.defect, names, "malachi-model defects"))
         require_fit(defect.name, defect.scope, scope.name)
         return defect.put_into(scope.name), defect.caught_by
-    name = world.remedy if world.finding is None else world.finding
+    name = setup.remedy if setup.finding is None else setup.finding
     if name is None:
         return scope.build(), ""
     finding = require_finding(name)
     require_fit(finding.name, finding.scope, scope.name)
     if finding.remedy is not None:
-        build = finding.remedy.without if world.remedy is None else finding.remedy.build
-        return build(scope.name), finding.law
-    if world.remedy is not None:
+        build = finding.remedy.without if setup.remedy is None else finding.remedy.build
+        return build(scope.name), finding.invariant
+    if setup.remedy is not None:
         raise MalformedError(f"there is no experimental fix for {finding.name}")
-    return finding.build(), finding.law
+    return finding.build(), finding.invariant
 
 
 def require_finding(name: str) -> Finding:
@@ -146,7 +147,7 @@ def require_fit(name: str, own: str, scope: str) -> None:
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
 
-NO_LAW = LawReport("no_law_is_broken", "", "No invariant is broken.", "holds")
+NO_INVARIANT = InvariantReport("no_law_is_broken", "", "No invariant is broken.", "holds")
 """The placeholder report for a run that breaks no invariant."""
 
 
@@ -161,8 +162,8 @@ def run_scope_case(case: case_types.ScopeCase, stage: CaseModel | None = None) -
 
 def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) -> "ScopeRun":
     """Return a new run of a case. Raises MalformedError for an unknown name."""
-    law = "" if case.breaks is None else case.breaks.law
-    found = case_model(case.world, law) if stage is None else stage
+    invariant = "" if case.breaks is None else case.breaks.invariant
+    found = case_model(case.setup, invariant) if stage is None else stage
     check_names(case, found.model)
     return ScopeRun(case, found)
 
@@ -173,15 +174,17 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
-    laws = [law.name for law in all_laws_as_broken(model)]
-    if case.breaks is not None and case.breaks.law not in laws:
-        raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
+    invariants = [invariant.name for invariant in all_invariants_as_broken(model)]
+    if case.breaks is not None and case.breaks.invariant not in invariants:
+        raise MalformedError(
+            unknown(f"invariant of {model.name} called", case.breaks.invariant, invariants)
+        )
     if case.breaks is not None and case.breaks.loop is not None:
         goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
-        if case.breaks.law not in goals:
+        if case.breaks.invariant not in goals:
             raise MalformedError(
                 "breaks.loop is only for a liveness goal that must be reached in every run,"
-                f" and {case.breaks.law} is not one: remove it"
+                f" and {case.breaks.invariant} is not one: remove it"
             )
 
 
@@ -190,13 +193,20 @@ def label_words(label: str) -> set[str]:
     return set(label.lower().split())
 
 
-def all_laws_as_broken(model: Model) -> list[LawReport]:
+def all_invariants_as_broken(model: Model) -> list[InvariantReport]:
     """Return a `broken` report for each invariant, liveness goal and dead-end check of a model."""
-    laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
-    judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
+    invariants: list[Law | StepLaw | ProgressGoal] = [
+        *model.laws,
+        *model.step_laws,
+        *model.progress,
+    ]
+    judged = [
+        InvariantReport(invariant.name, invariant.clause, invariant.sentence, "broken")
+        for invariant in invariants
+    ]
     if model.accepting is not None:
         rest = model.accepting
-        judged.append(LawReport(NO_DEAD_END, rest.clause, rest.sentence, "broken"))
+        judged.append(InvariantReport(NO_DEAD_END, rest.clause, rest.sentence, "broken"))
     return judged
 
 
@@ -208,7 +218,7 @@ class ScopeRun:
         self.steps = {step.name: step for step in stage.model.steps}
         self.moves: list[Move] = []
         self.taken: list[case_types.StepDone] = []
-        self.departures: list[CaseMismatch] = []
+        self.mismatches: list[CaseMismatch] = []
         self.broken: tuple[case_types.Violated, ...] = ()
 
     def result(self) -> CaseResult:
@@ -222,7 +232,7 @@ class ScopeRun:
                 break
         else:
             self.broken = self.broken or tuple(self.liveness_violations())
-        return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
+        return CaseResult(self.case, tuple(self.taken), tuple(self.mismatches), self.broken)
 
     def run_step(self, number: int, taken: ScopeStep) -> bool:
         """Run, check and record one step; return False if it cannot have the named outcome."""
@@ -268,7 +278,7 @@ class ScopeRun:
             said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)
             raise StepError(number, said)
         got = " or ".join(labels)
-        self.departures.append(CaseMismatch(number, taken.step, "outcome", taken.outcome, got))
+        self.mismatches.append(CaseMismatch(number, taken.step, "outcome", taken.outcome, got))
         return None
 
     def enabled_steps(self) -> list[str]:
@@ -290,14 +300,14 @@ class ScopeRun:
                 raise StepError(number, str(error)) from None
             if not is_same_value(path, expected, got):
                 said = self.moves[-1].label
-                self.departures.append(CaseMismatch(number, said, path, expected, got))
+                self.mismatches.append(CaseMismatch(number, said, path, expected, got))
 
     def state_violations(self, state: Parts) -> Iterator[case_types.Violated]:
         """Yield each state invariant that does not hold in a state."""
-        for law in self.model.laws:
-            values = (state[name] for name in law.reads)
-            if not call_model_function(f"the invariant {law.name}", law.holds, *values):
-                yield self.violation_of(law)
+        for invariant in self.model.laws:
+            values = (state[name] for name in invariant.reads)
+            if not call_model_function(f"the invariant {invariant.name}", invariant.holds, *values):
+                yield self.violation_of(invariant)
 
     def step_violations(
         self, step: Step, before: Parts, after: Parts
@@ -305,13 +315,17 @@ class ScopeRun:
         """Yield each step invariant that a transition violates."""
         read = {name: before[name] for name in step.reads}
         touched = {name: after[name] for name in (*step.reads, *step.writes)}
-        for law in self.model.step_laws:
-            if applies_to_step(law, step) and not step_invariant_holds(law, step, read, touched):
-                yield self.violation_of(law)
+        for invariant in self.model.step_laws:
+            if applies_to_step(invariant, step) and not step_invariant_holds(
+                invariant, step, read, touched
+            ):
+                yield self.violation_of(invariant)
 
-    def violation_of(self, law: Law | StepLaw | LawReport) -> case_types.Violated:
+    def violation_of(self, invariant: Law | StepLaw | InvariantReport) -> case_types.Violated:
         """Return a violation of the invariant at the current step."""
-        return case_types.Violated(len(self.moves), law.name, law.clause, law.sentence)
+        return case_types.Violated(
+            len(self.moves), invariant.name, invariant.clause, invariant.sentence
+        )
 
     def trace(self) -> Trace:
         """Return the steps run so far as a `Trace`.
@@ -319,10 +333,13 @@ class ScopeRun:
         Its invariant is the one that the case expects to break, or else one that did break.
         """
         said = self.case.breaks
-        names = [said.law] if said else [each.law for each in self.broken]
-        law = next((each for each in all_laws_as_broken(self.model) if each.name in names), NO_LAW)
+        names = [said.invariant] if said else [each.invariant for each in self.broken]
+        invariant = next(
+            (each for each in all_invariants_as_broken(self.model) if each.name in names),
+            NO_INVARIANT,
+        )
         loop = None if said is None else said.loop
-        return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
+        return Trace(dict(self.model.initial), tuple(self.moves), invariant, loop)
 
     def liveness_violations(self) -> Iterator[case_types.Violated]:
         """Yield the expected liveness violation or dead end, if the run really shows it."""
@@ -348,7 +365,7 @@ class ScopeRun:
 
 
 def case_of(
-    trace: Trace, world: Setup, show: Callable[[Parts], Parts], name: str, about: str = ""
+    trace: Trace, setup: Setup, show: Callable[[Parts], Parts], name: str, about: str = ""
 ) -> case_types.ScopeCase:
     """Return a case that repeats a trace's steps, and expects its states and any violation."""
     steps, before = [], show(trace.initial)
@@ -359,7 +376,7 @@ def case_of(
     is_broken = trace.law.verdict == "broken"
     breaks = case_types.Breaks(trace.law.name, len(steps), trace.loop) if is_broken else None
     cited = tuple(each.id for each in clauses() if each.id == trace.law.clause)
-    return case_types.ScopeCase(case_types.Heading(name, about, cited), world, tuple(steps), breaks)
+    return case_types.ScopeCase(case_types.Heading(name, about, cited), setup, tuple(steps), breaks)
 
 
 def new_values(before: Parts, after: Parts) -> dict[str, Term]:

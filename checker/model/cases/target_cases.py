@@ -27,8 +27,8 @@ from malachi_model.checker.model.target.playing.liveness import (
     CLIENTS,
     READER,
     WRITER,
+    LivenessPhase,
     Serve,
-    Service,
 )
 from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
 from malachi_model.checker.model.target.playing.player import Player
@@ -71,14 +71,14 @@ class Script(NamedTuple):
 
 
 def case_of_run(run: Run, heading: Heading, defect: str | None = None) -> TargetCase:
-    """Return the case that plays a run again, and expects its breach if it has one."""
+    """Return the case that plays a run again, and expects its violation if it has one."""
     codecs = BRIEF_OF[run.player.network.layout.revision]
     steps = tuple(
         {"about": wording.line_text(line, message), **fields(codecs.of(Step).encode(line), "step")}
         for line, message in run.lines()
     )
-    breaches = run.player.breaches
-    breaks = case_types.Breaks(breaches[0].invariant, len(steps)) if breaches else None
+    violations = run.player.violations
+    breaks = case_types.Breaks(violations[0].invariant, len(steps)) if violations else None
     layout = fields(codecs.of(Layout).encode(run.player.network.layout), "target")
     return TargetCase(heading, layout, steps, breaks, defect)
 
@@ -280,10 +280,10 @@ def play_steps(
     is_counterexample: bool = False,
     untried: list[str] | None = None,
 ) -> Iterator[tuple[Step, bool]]:
-    """Take the steps up to the first breach. Raises StepError and ModelError.
+    """Take the steps up to the first violation. Raises StepError and ModelError.
 
-    Yields each step, and whether it has ended the faults although service was not due. The options
-    of a `Serve` whose checks were left out are added to `untried`.
+    Yields each step, and whether it has ended the faults although liveness was not required. The
+    options of a `Serve` whose checks were left out are added to `untried`.
     """
     for number, step in enumerate(steps, 1):
         if (reason := why_impossible(player, step)) is not None:
@@ -295,21 +295,21 @@ def play_steps(
         is_excused = False
         with playing(player, who):
             if isinstance(step, Serve):
-                service = Service(player, step)
-                is_excused = not service.play()
+                liveness = LivenessPhase(player, step)
+                is_excused = not liveness.play()
                 if untried is not None and not is_excused:
-                    untried += service.untried_options
+                    untried += liveness.untried_options
             else:
                 player.do(step)
         yield step, is_excused
-        if player.breaches:
+        if player.violations:
             return
 
 
 def run_target_case(case: TargetCase) -> CaseResult:
-    """Play a case up to its first breach. Raises MalformedError if it cannot be played."""
+    """Play a case up to its first violation. Raises MalformedError if it cannot be played."""
     script = script_of(case)
-    expected = None if case.breaks is None else case.breaks.law
+    expected = None if case.breaks is None else case.breaks.invariant
     is_about_a_guarantee = expected == each_message_keeps_its_guarantee.__name__
     player = Player(script.layout, roles_of(case), judges_messages=is_about_a_guarantee)
     taken = []
@@ -341,7 +341,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
             taken.append(case_types.StepDone(wording.step_text(played), tuple(effects)))
     broken = tuple(
         case_types.Violated(len(taken), name, statement_of(name).clause, harm)
-        for name, harm in player.breaches
+        for name, harm in player.violations
     )
     mismatches = tuple(_wrong_replies(player, script, taken))
     if player.losses.forfeited:

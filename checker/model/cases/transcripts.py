@@ -64,7 +64,7 @@ class Transcript:
     def __init__(self, name: str, plane: Plane, *, has_replicas: bool, is_exact: bool) -> None:
         self.has_replicas, self.is_exact = has_replicas, is_exact
         self.steps: list[case_types.AnyStep] = []
-        self.departs_at: int | None = None
+        self.mismatch_at: int | None = None
         """The first step after which the reference's state differs from the run's, if any."""
         self._run = CallCaseRun(CallCase(case_types.Heading(name), plane, ()))
         self.caller = self._run.caller
@@ -75,9 +75,9 @@ class Transcript:
         self._anybody = "f1"
 
     @property
-    def world(self) -> Backend:
+    def backend(self) -> Backend:
         """The simulated control plane and stores after the steps written so far."""
-        return self.caller.machine.world
+        return self.caller.machine.backend
 
     def as_case(self, heading: case_types.Heading) -> CallCase:
         """Return the steps written so far as a case with this heading."""
@@ -91,7 +91,7 @@ class Transcript:
         self._anybody = min(first.fronts, default=self._anybody)
         for command in _setup_commands(merged(first.plane)):
             self._add_call("", "authority_command", {"command": command})
-        if PLANE.encode(self.world.authority) != PLANE.encode(first.plane):
+        if PLANE.encode(self.backend.authority) != PLANE.encode(first.plane):
             raise RecordingError("the trace's initial state has more than topics and ranges")
         for name, front in sorted(first.fronts.items()):
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
@@ -104,14 +104,14 @@ class Transcript:
             if number in reads.values():
                 self._snapshots[number] = name = f"read {len(self._snapshots) + 1}"
                 self._add_call("", "snapshot", {"name": name})
-            if self.departs_at is None and step.fronts and not self._matches_state(step):
-                self.departs_at = number
+            if self.mismatch_at is None and step.fronts and not self._matches_state(step):
+                self.mismatch_at = number
         return self
 
     def _matches_state(self, step: RunStep) -> bool:
         """Return whether the reference is in the step's state, ignoring timestamps."""
         ours = self.caller.machine.frontends
-        pairs = [(PLANE.encode(step.plane), PLANE.encode(self.world.authority))]
+        pairs = [(PLANE.encode(step.plane), PLANE.encode(self.backend.authority))]
         pairs += [(STATE.encode(it), STATE.encode(ours[name])) for name, it in step.fronts.items()]
         return all(_without_times(one) == _without_times(other) for one, other in pairs)
 
@@ -163,11 +163,13 @@ class Transcript:
         for moment in {"now", "sealed_at"} & args.keys():
             args[moment] += self._clocks.get(event.frontend, 0)
         said: dict[str, list[Term]] = {}
-        deliveries, world = iter(args.get("deliveries", ())), self.world
+        deliveries, backend = iter(args.get("deliveries", ())), self.backend
         for each in event.effects:
             if each.kind != "policy":
                 delivery = next(deliveries, None) if each.kind == "replicate" else None
-                said.setdefault(each.kind, []).append(self._answer_to_inject(world, each, delivery))
+                said.setdefault(each.kind, []).append(
+                    self._answer_to_inject(backend, each, delivery)
+                )
         answers = {kind: some for kind, some in said.items() if some != ["ok"] * len(some)}
         is_kept = self.has_replicas and _message_keys(event.reply)
         keep = f"sent {len(self.steps) + 1}" if is_kept else None
@@ -176,7 +178,7 @@ class Transcript:
             self._messages[message] = keep or "", item
 
     def _answer_to_inject(
-        self, world: Backend, made: EffectDone, reached: frozenset[str] | None
+        self, backend: Backend, made: EffectDone, reached: frozenset[str] | None
     ) -> Term:
         """Return the answer to inject so that a request ends as it did in the original run.
 
@@ -190,29 +192,29 @@ class Transcript:
             )
         if made.kind == "read":
             effect = ReadEffect(*made.asked)
-            own = environment.perform_request(world, effect, None, world.authority, None)
+            own = environment.perform_request(backend, effect, None, backend.authority, None)
             is_own = got == own.answer or not (self.is_exact or isinstance(got, Failed))
             return "ok" if is_own else {"reply": write_reply(got)}
         is_heard = not isinstance(got, Failed) or got.reason == "no_quorum"
         if self.has_replicas and reached is not None and is_heard:
             return {"reaches": [*sorted(reached)]}
         own = environment.perform_request(
-            world, as_effect(*made.asked), None, world.authority, None
+            backend, as_effect(*made.asked), None, backend.authority, None
         )
         is_done = isinstance(got, Appended) or (reached is not None and isinstance(got, Failed))
         return "ok" if got == own.answer else {"reply": write_reply(got), "done": is_done}
 
     def _add_outer_event(self, event: OuterEvent) -> None:
         """Add the steps for an event of the control plane or a store, if it needs any."""
-        call, args, world = event.call, event.args, self.world
+        call, args, backend = event.call, event.args, self.backend
         if call == "authority_command":
             self._add_call("", call, args)
         if not call.startswith("store_"):
             return
-        listed = environment.listed_segment(world, args["segment"])
+        listed = environment.listed_segment(backend, args["segment"])
         is_primary = listed is not None and args.get("broker") in listed.replica_set[:1]
         if call == "store_drop" and (listed is None or "broker" not in args):
-            if args["segment"] in world.logs:
+            if args["segment"] in backend.logs:
                 self._add_call(event.frontend, call, args)
         elif self.has_replicas:
             self._add_replica_event(event)
@@ -227,7 +229,7 @@ class Transcript:
         segment, log = SEGMENT.encode(segment_id), args.get("log")
         message = self._messages.get((segment_id, args.get("records")))
         if call in APPENDS and message is not None:
-            listed = environment.listed_segment(self.world, segment_id)
+            listed = environment.listed_segment(self.backend, segment_id)
             if listed is not None and {*listed.replica_set[1:]} <= args["reached"]:
                 del self._messages[segment_id, args["records"]]  # a duplicate counts as a retry
             answers: dict[str, Term] = {"replicate": {"reaches": [*sorted(args["reached"])]}}
@@ -235,8 +237,8 @@ class Transcript:
         elif call in APPENDS:
             self._add_call(event.frontend, call, args)
         elif call == "store_fence" and message is not None and "is_failover" not in args:
-            if segment_id not in self.world.copies:  # or the fence would close all replicas
-                held = self.world.logs.get(segment_id)
+            if segment_id not in self.backend.copies:  # or the fence would close all replicas
+                held = self.backend.logs.get(segment_id)
                 held_count = len(held.records if held else ())
                 self._add_step(ReplicaStep(args["broker"], segment, holds=held_count))
             self._add_step(case_types.MessageStep("deliver", *message, again=True))
@@ -245,7 +247,7 @@ class Transcript:
         elif call in {"store_cut", "store_copy", "store_drop"}:
             records = codec_for(tuple[Record, ...]).encode(log.records if log else ())
             self._add_step(ReplicaStep(args["broker"], segment, holds=records or 0))
-            own = environment.log_at(self.world, segment_id, args["broker"])
+            own = environment.log_at(self.backend, segment_id, args["broker"])
             if log is not None and log.fenced and not (own and own.fenced):
                 self._add_step(ReplicaStep(args["broker"], segment, fenced=True))
 

@@ -120,17 +120,19 @@ def id_in_path(term: Term) -> str | None:
             return None
 
 
-def text_at(parts: Mapping[str, object], path: str) -> str:
+def text_at(variables: Mapping[str, object], path: str) -> str:
     """Return the value at a path of a displayed state, formatted as a string.
 
     Raises MalformedError if the path's first name is unknown. If only a later name is missing,
     returns the string `nothing`.
     """
-    roots = [name for name in parts if path == name or path.startswith((f"{name}.", f"{name}["))]
+    roots = [
+        name for name in variables if path == name or path.startswith((f"{name}.", f"{name}["))
+    ]
     if not roots:
-        raise MalformedError(unknown("part called", path, parts))
+        raise MalformedError(unknown("part called", path, variables))
     root = max(roots, key=len)
-    return shown(value_at(parts[root], path.removeprefix(root)))
+    return shown(value_at(variables[root], path.removeprefix(root)))
 
 
 def value_at(value: object, path: str) -> object:

@@ -47,7 +47,7 @@ def summarize_writes(machine: Testbed, writes: Sequence[Write]) -> WriteSummary:
                     f"range {in_brief(segment_id.range_id)} refuses every write at the end: its"
                     f" segment {in_brief(segment_id)} is fenced, and no seal is recorded (HEA-15)"
                 )
-    is_empty = not (writes or machine.world.logs or any(merged(end.plane).topics for end in ends))
+    is_empty = not (writes or machine.backend.logs or any(merged(end.plane).topics for end in ends))
     succeeded = sum(each.error is None for each in writes)
     return WriteSummary(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
 

@@ -27,9 +27,11 @@ COPIED = (*OF_TASKS, *(each.__name__ for each in (cluster, leading, repairs, rul
 
 
 class Result(NamedTuple):
-    """The effects of one step: the parts of the new state, the sent messages, and its reports."""
+    """The effects of one step: the variables of the new state, the sent messages,
+    and its reports.
+    """
 
-    parts: Sequence[Any] = ()
+    variables: Sequence[Any] = ()
     sent: Sequence[Task] = ()
     facts: Sequence[Fact] = ()
     """What clients are told, and the phrases that describe the step."""
@@ -61,22 +63,22 @@ class ClusterCopy:
             return Result(error=self._error)
         # This function of the reference is called through the options of a frontend.
         rank = setup.options.rank_fun
-        parts = _with_rank(step.parts, self._copy.counterpart(rank))
+        variables = _with_rank(step.variables, self._copy.counterpart(rank))
         try:
-            own = self._unjudged(setup, self._rules, parts)
+            own = self._unjudged(setup, self._rules, variables)
             perform_step(own, step.task)
         except Exception as error:  # noqa: BLE001 - such as a state that only the edit leads to
             return Result(error=_text_of(error))
-        return Result(_with_rank(own.parts, rank), own.following + own.late, own.facts)
+        return Result(_with_rank(own.variables, rank), own.following + own.late, own.facts)
 
 
-def _with_rank(parts: Sequence[Any], rank: RankFun) -> list[Any]:
+def _with_rank(variables: Sequence[Any], rank: RankFun) -> list[Any]:
     """Return a state in which each frontend ranks brokers for placement with `rank`."""
     return [
-        replace(part, options=replace(part.options, rank_fun=rank))
-        if isinstance(part, Frontend) and part.options.rank_fun is not rank
-        else part
-        for part in parts
+        replace(variable, options=replace(variable.options, rank_fun=rank))
+        if isinstance(variable, Frontend) and variable.options.rank_fun is not rank
+        else variable
+        for variable in variables
     ]
 
 

@@ -24,7 +24,7 @@ from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
 from malachi_model.checker.model.target.invariants.truth import request_name
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.playing.wording import (
     action_text,
     operation_text,
@@ -148,7 +148,7 @@ class ComparingPlayer(Player):
             return self._ask_and_compare(action)
         try:
             played = super().do(action)
-        except BreachError:
+        except ViolationError:
             # The violating step is likely to be an edited one, so the report needs it too.
             self._watch(self.played[-1])
             raise

@@ -29,7 +29,7 @@ from malachi_model.checker.model.edits.edit_sizes import Sizes
 from malachi_model.checker.model.edits.message_fates import Fate, MessageFates
 from malachi_model.checker.model.edits.stale_messages import draw_stale_news, once_more
 from malachi_model.checker.model.target.playing.added_requests import added_asks
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.rounds import ROUND_MS
 from malachi_model.checker.model.target.playing.workload import KINDS
 from malachi_model.checker.model.target.random.mixes import Dice, Mix, kinds_for
@@ -436,4 +436,4 @@ class FollowUp:
             begins_idle=True,
         )
         self.script.append(plan)
-        Service(self.player, plan).play()
+        LivenessPhase(self.player, plan).play()

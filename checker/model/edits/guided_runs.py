@@ -139,7 +139,7 @@ class GuidedRuns:
         with playing(base, "the beginning of an edit-guided run"):
             for action in actions:
                 base.do(action)
-        if base.breaches:
+        if base.violations:
             yield GuidedRun(base, [played.action for played in base.played])
             return
         for _ in range(trial.follow_ups):
@@ -153,7 +153,7 @@ class GuidedRuns:
             with playing(player, "a follow-up of an edited step"):
                 follow_up.play(undone)
             yield GuidedRun(player, [*actions, *follow_up.script], len(actions))
-            if player.breaches:
+            if player.violations:
                 return
 
     def _draw_mix(self, trial: Trial, dice: Dice, layout: Layout) -> Mix:

@@ -144,7 +144,7 @@ class TargetWatcher:
             difference = difference or player.client_difference
         complaints = (player.false_guarantee for player in players if player.false_guarantee)
         seen = Observation(
-            is_broken=bool(last.breaches),
+            is_broken=bool(last.violations),
             taken=taken,
             difference=difference,
             false_guarantee=next(complaints, None),

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
-from malachi_model.checker.search.report import LawReport, Report
+from malachi_model.checker.search.report import InvariantReport, Report
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.exits import CommandError
@@ -21,10 +21,10 @@ PATH = GENERATED / "counts.txt"
 HEADING = """\
 # Written by `malachi-model check --record`. Under each invariant, a line for each counted scope:
 # the cases judged, those that meet the precondition, and the known findings that occur.
-# `512+` is where the search stops counting; `-` is not counted. Under each hole, how many steps
-# break an invariant and are let pass as that hole's.
+# `512+` is where the search stops counting; `-` is not counted. Under each bug, how many steps
+# break an invariant and are let pass as that bug's.
 """
-HOLE = "hole "
+BUG = "bug "
 MOST_SHOWN = 3
 """The maximum number of invariants that one message names."""
 
@@ -47,25 +47,25 @@ class Counts(NamedTuple):
         return f"{self.judged} cases, {self.met} with the precondition{but_for}"
 
 
-def invariant_counts(law: LawReport) -> Counts:
+def invariant_counts(invariant: InvariantReport) -> Counts:
     """Return how often a search evaluated an invariant, and how often its precondition held.
 
     A count is `-` if the search does not keep it, as for a progress goal (a liveness property).
     """
-    judged = "-" if law.cases is None else str(law.cases)
-    met = "-" if law.met is None else f"{law.met}{'' if law.is_all else '+'}"
-    return Counts(judged, met, law.but_for)
+    judged = "-" if invariant.cases is None else str(invariant.cases)
+    met = "-" if invariant.met is None else f"{invariant.met}{'' if invariant.is_all else '+'}"
+    return Counts(judged, met, invariant.but_for)
 
 
 def report_counts(scope: Scope, report: Report) -> dict[str, Counts]:
-    """Return a search's counts in the form of `counts.txt`, by the name of an invariant or hole.
+    """Return a search's counts in the form of `counts.txt`, by the name of an invariant or bug.
 
-    For an invariant, they say how often it was evaluated. For a known hole, they say how many
+    For an invariant, they say how often it was evaluated. For a known bug, they say how many
     violations it explained. A scope with one run has counts only for the invariants that it claims.
     """
-    holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
-    laws = (law for law in report.laws if law.met or not scope.is_one_run)
-    return {law.name: invariant_counts(law) for law in laws} | holes
+    bugs = {f"{BUG}{name}": Counts(str(times), "", ()) for name, times in report.known}
+    invariants = (invariant for invariant in report.laws if invariant.met or not scope.is_one_run)
+    return {invariant.name: invariant_counts(invariant) for invariant in invariants} | bugs
 
 
 def is_claimed(scope: Scope, invariant: str) -> bool:
@@ -89,9 +89,9 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
                 pass
             case [name] if name.isidentifier():
                 invariant = name
-            case ["hole", name]:
-                invariant = f"{HOLE}{name}"
-            case [scope, times] if invariant.startswith(HOLE):
+            case ["bug", name]:
+                invariant = f"{BUG}{name}"
+            case [scope, times] if invariant.startswith(BUG):
                 found.setdefault(scope, {})[invariant] = Counts(times, "", ())
             case [scope, judged, met, *findings] if invariant:
                 found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(findings))
@@ -122,12 +122,12 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     new = report_counts(scope, report)
     if new == old:
         return None
-    if scope.without:  # fewer invariants, and so fewer breaches
+    if scope.without:  # fewer invariants, and so fewer violations
         old, new = (
             {
                 name: one
                 for name, one in each.items()
-                if name not in scope.without and not name.startswith(HOLE)
+                if name not in scope.without and not name.startswith(BUG)
             }
             for each in (old, new)
         )
@@ -142,49 +142,51 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     return "; ".join(found[:MOST_SHOWN] + more)
 
 
-def risen_holes(scope: Scope, report: Report) -> dict[str, int]:
-    """Return the known holes that excuse more violations than on record, with the old numbers."""
+def more_frequent_bugs(scope: Scope, report: Report) -> dict[str, int]:
+    """Return the known bugs that excuse more violations than on record, with the old numbers."""
     old = recorded_counts().get(scope.name, {})
-    before = {name: int(it.judged) for name, it in old.items() if name.startswith(HOLE)}
+    before = {name: int(it.judged) for name, it in old.items() if name.startswith(BUG)}
     return {
-        hole: recorded
-        for hole, times in report.known
-        if times > (recorded := before.get(f"{HOLE}{hole}", 0))
+        bug: recorded
+        for bug, times in report.known
+        if times > (recorded := before.get(f"{BUG}{bug}", 0))
     }
 
 
 def may_harm_more(scope: Scope, report: Report) -> bool:
-    """Return whether known holes excuse violations in a search, and perhaps more than on record."""
+    """Return whether known bugs excuse violations in a search, and perhaps more than on record."""
     if scope.without or not is_comparable(scope, report):
         return bool(report.known)
-    return bool(risen_holes(scope, report))
+    return bool(more_frequent_bugs(scope, report))
 
 
 def added_harm(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield each known hole or finding that excuses more violations in a scope than on record."""
+    """Yield each known bug or finding that excuses more violations in a scope than on record."""
     if scope.without or not is_comparable(scope, report):
         return
     old = recorded_counts().get(scope.name)
     if old is None:  # a new scope
         return
-    holes = dict(report.known)
-    for hole, before in risen_holes(scope, report).items():
+    bugs = dict(report.known)
+    for bug, before in more_frequent_bugs(scope, report).items():
         yield (
-            f"the known bug {hole} accounts for {counted(holes[hole], 'violation')} (recorded:"
+            f"the known bug {bug} accounts for {counted(bugs[bug], 'violation')} (recorded:"
             f" {before:,})"
         )
-    for law in report.laws:
-        known = old[law.name].findings if law.name in old else law.but_for
-        for finding in (each for each in law.but_for if each not in known and each not in holes):
-            yield f"{finding} now excuses violations of {law.name}"
+    for invariant in report.laws:
+        known = old[invariant.name].findings if invariant.name in old else invariant.but_for
+        for finding in (
+            each for each in invariant.but_for if each not in known and each not in bugs
+        ):
+            yield f"{finding} now excuses violations of {invariant.name}"
 
 
 def _lost_coverage(
     old: Mapping[str, Counts], new: Mapping[str, Counts]
 ) -> Iterator[tuple[str, str]]:
-    """Yield (name, message) for each invariant, precondition or hole that no longer occurs."""
+    """Yield (name, message) for each invariant, precondition or bug that no longer occurs."""
     for name, was in old.items():
-        if name.startswith(HOLE):
+        if name.startswith(BUG):
             yield from () if name in new else [(name, f"{name} no longer shows")]
         elif name not in new or new[name].judged == "0" != was.judged:
             yield name, f"{name} is no longer checked"
@@ -195,7 +197,7 @@ def _lost_coverage(
 def _changed_counts(
     old: Mapping[str, Counts], new: Mapping[str, Counts]
 ) -> Iterator[tuple[str, str]]:
-    """Yield (name, message) for each invariant or hole whose counts are new or have changed."""
+    """Yield (name, message) for each invariant or bug whose counts are new or have changed."""
     for name, now in new.items():
         if name not in old:
             yield name, f"{name} has no counts on record"

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import cache
 
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.scopes.naming import is_fixed_script
@@ -15,7 +15,9 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.laws import harm
 
-HARMS = frozenset(name for name, law in all_invariants().items() if law.__module__ == harm.__name__)
+HARMS = frozenset(
+    name for name, invariant in all_invariants().items() if invariant.__module__ == harm.__name__
+)
 """The names of the invariants of harm, which state what users are promised."""
 
 CLIENT_SCOPES = tuple(
@@ -34,19 +36,20 @@ def why_harmless(defect: Defect) -> str:
     return _harm_entries()["harmless"].get(defect.name, "")
 
 
-def witness_of(law: str) -> tuple[str, str]:
+def witness_of(invariant: str) -> tuple[str, str]:
     """Return (defect name, scope name) of the listed example that breaks an invariant."""
-    fault, _, scope = _harm_entries()["witness"][law].partition(" in ")
+    fault, _, scope = _harm_entries()["witness"][invariant].partition(" in ")
     return fault, scope
 
 
-def witness_defects(law: str) -> Iterator[Defect]:
-    """Yield the listed example defect for `law`, if a search shows that it breaks `law`.
+def witness_defects(invariant: str) -> Iterator[Defect]:
+    """Yield the listed example defect for `invariant`, if a search shows that it breaks
+    `invariant`.
 
     The yielded copy has the scope of that search, and the length of its counterexample.
     """
-    name, scope = witness_of(law)
-    fault = replace(FAULTS[name], scope=scope, caught_by=law)
+    name, scope = witness_of(invariant)
+    fault = replace(DEFECTS_BY_NAME[name], scope=scope, caught_by=invariant)
     if trace := search(fault.build()).trace:
         yield replace(fault, steps=len(trace.moves))
 

@@ -13,9 +13,9 @@ from malachi_model.checker.model.common.scopes_file import (
     error_at,
     read_entries_of,
 )
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, open_holes
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, open_bugs
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.malachi.scopes.building import (
     build_model,
@@ -41,7 +41,7 @@ class Definition(NamedTuple):
     """A scope, with all that is needed to build its model from other rules or invariants."""
 
     scope: Scope
-    settings: World | Bounds
+    settings: ScopeSettings | Bounds
     tolerated: tuple[str, ...] = ()
 
 
@@ -57,11 +57,11 @@ def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
         settings = _settings_in(entries)
         found = []
         for name in entries if chosen is None else [chosen]:
-            stem = naming.parse_name(name).world
+            stem = naming.parse_name(name).base
             if stem not in entries:
                 raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
-            if isinstance(own := settings[stem], World):
-                definition = _of_world(file, name, entries[stem], own)
+            if isinstance(own := settings[stem], ScopeSettings):
+                definition = _of_settings(file, name, entries[stem], own)
             else:
                 definition = _of_network(file, name, entries, own)
             definition.scope.build()  # its lines are read only here, and no search has begun yet
@@ -78,16 +78,18 @@ def _locating_errors(file: str) -> Iterator[None]:
         raise error_at(error.scope, error.words, error.reason, file) from None
 
 
-def _settings_in(entries: Mapping[str, Table]) -> dict[str, World | Bounds]:
-    worlds, tables = dict(naming.settings_by_name()), {**naming.scope_entries(), **entries}
-    found: dict[str, World | Bounds] = {}
+def _settings_in(entries: Mapping[str, Table]) -> dict[str, ScopeSettings | Bounds]:
+    all_settings, tables = dict(naming.settings_by_name()), {**naming.scope_entries(), **entries}
+    found: dict[str, ScopeSettings | Bounds] = {}
     for name, entry in entries.items():
         for words, reason in _mistakes(name, entry):
             raise error_at(name, words, reason)
         if "network" in entry:
             found[name] = bounds_of(name, tables)
         else:
-            found[name] = worlds[name] = naming.world_of(name, entry["world"], worlds)
+            found[name] = all_settings[name] = naming.settings_of(
+                name, entry["world"], all_settings
+            )
     return found
 
 
@@ -102,7 +104,7 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
     yield from mistakes_in(entry)
     for key in (each for each in entry if each not in OWN_KEYS):
         yield key, f"`{key}` is only for the listed scopes: take it out"
-    if not NAME.fullmatch(name) or naming.parse_name(name).world != name:
+    if not NAME.fullmatch(name) or naming.parse_name(name).base != name:
         yield "", "the name must have only letters, digits, _ and -, and no suffix such as -raft"
     if name == naming.RUN or name in naming.scope_entries() or scope_named(name) is not None:
         yield "", "the name is that of a listed scope: choose another"
@@ -113,7 +115,7 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
 
         if "network" in entry:
             yield "findings", "the target protocol has no known bugs: take out `findings`"
-        known = [each.name for each in (CAUSES if "script" in entry["world"] else FINDINGS)]
+        known = [each.name for each in (PROTOCOL_BUGS if "script" in entry["world"] else FINDINGS)]
         for each in entry["findings"]:
             if each not in known:
                 yield each, unknown("finding", each, known, "malachi-model findings")
@@ -127,78 +129,82 @@ def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: Boun
     return Definition(replace(target_scope(name, tables), build=build, file=file), bounds)
 
 
-def _of_world(file: str, name: str, entry: Table, world: World) -> Definition:
+def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) -> Definition:
     parsed = naming.parse_name(name)
     if parsed.settings or parsed.stores:
         raise DataFileError(f"{file}: {name}: give these settings in the file, not in the name")
-    if parsed.repairs and world.script is None:
-        raise DataFileError(f"{file}: {parsed.world} has no script, and only scripts take repairs")
-    if parsed.mode != "raft" and (parsed.repairs or naming.has_todays_callers(world)):
+    if parsed.repairs and settings.script is None:
+        raise DataFileError(f"{file}: {parsed.base} has no script, and only scripts take repairs")
+    if parsed.mode != "raft" and (parsed.repairs or naming.has_todays_callers(settings)):
         raise DataFileError(f"{file}: {name}: repairs and today's callers need the mode raft")
-    world = replace(world, is_sure=False) if parsed.repairs else world
-    rules = rules_for(name, world)
+    settings = replace(settings, is_sure=False) if parsed.repairs else settings
+    rules = rules_for(name, settings)
     tolerated = tuple(entry.get("findings", ()))
-    if naming.tolerates_open_holes(name, world):
+    if naming.tolerates_open_bugs(name, settings):
         # A list of findings allows no other bug, and none that the repairs should have fixed.
-        still_open = [hole.name for hole in open_holes(rules.repairs)]
-        tolerated = tuple(hole for hole in still_open if hole in entry.get("findings", still_open))
-    elif world.script is None and "findings" not in entry:
-        tolerated = naming.findings_of_kind(name, world)
+        still_open = [protocol_bug.name for protocol_bug in open_bugs(rules.repairs)]
+        tolerated = tuple(
+            protocol_bug
+            for protocol_bug in still_open
+            if protocol_bug in entry.get("findings", still_open)
+        )
+    elif settings.script is None and "findings" not in entry:
+        tolerated = naming.findings_of_kind(name, settings)
     scope = Scope(
         name,
         entry.get("sentence", SENTENCE),
-        partial(_model, name, world, tolerated),
-        show=formatter_of(world),
+        partial(_model, name, settings, tolerated),
+        show=formatter_of(settings),
         mode=parsed.mode,
         file=file,
-        confirm=partial(_reject_impossible_faults, file, name, entry["world"], world, tolerated),
-        script=world.script,
+        confirm=partial(_reject_impossible_faults, file, name, entry["world"], settings, tolerated),
+        script=settings.script,
     )
-    return Definition(scope, world, tolerated)
+    return Definition(scope, settings, tolerated)
 
 
-def _model(name: str, world: World, tolerated: tuple[str, ...]) -> Model:
-    return build_model(name, world, rules_for(name, world), tolerated, is_own=True)
+def _model(name: str, settings: ScopeSettings, tolerated: tuple[str, ...]) -> Model:
+    return build_model(name, settings, rules_for(name, settings), tolerated, is_own=True)
 
 
 def _reject_impossible_faults(
     file: str,
     name: str,
     table: Table,
-    world: World,
+    settings: ScopeSettings,
     tolerated: tuple[str, ...],
     without: tuple[str, ...],
     limits: Limits,
 ) -> None:
     """Raise DataFileError if the scope asks for a fault, or allows one, that happens in no run."""
-    stem = naming.parse_name(name).world
+    stem = naming.parse_name(name).base
     with _locating_errors(file):
         try:
-            _require_faults(name, table, world, tolerated, without, limits)
+            _require_faults(name, table, settings, tolerated, without, limits)
         except ScopeError as error:
             if not naming.parse_name(name).repairs:
                 raise error_at(stem, error.words, error.reason) from None
             # To keep a fault from happening may be just what a repair is for.
-            all_bugs = tuple(bug.name for bug in CAUSES)
-            _require_faults(stem, table, world, all_bugs, without, limits)
+            all_bugs = tuple(bug.name for bug in PROTOCOL_BUGS)
+            _require_faults(stem, table, settings, all_bugs, without, limits)
 
 
 def _require_faults(
     name: str,
     table: Table,
-    world: World,
+    settings: ScopeSettings,
     tolerated: tuple[str, ...],
     without: tuple[str, ...],
     limits: Limits,
 ) -> None:
-    def build(variant: World) -> Model:
+    def build(variant: ScopeSettings) -> Model:
         build_whole = partial(_model, name, variant, tolerated)
         return build_skipping(build_whole, without) if without else build_whole()
 
-    if (script := world.script) is not None:
+    if (script := settings.script) is not None:
         written = replace(script, acts=0, anytime=())
-        rules = rules_for(name, world)
-        reject_impossible_faults(name, replace(world, script=written), rules, without)
-    for word in idle_faults(table, world, build, limits):
+        rules = rules_for(name, settings)
+        reject_impossible_faults(name, replace(settings, script=written), rules, without)
+    for word in idle_faults(table, settings, build, limits):
         reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
         raise error_at(name, word, reason)

@@ -15,22 +15,24 @@ def idle_reasons() -> Mapping[tuple[str, str], str]:
     """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
     found: dict[tuple[str, str], str] = {}
     for each in shipped_toml("malachi_model.checker.model.scopes", "idle.toml")["idle"]:
-        for pair in ((scope, law) for scope in each["scopes"] for law in each["laws"]):
+        for pair in (
+            (scope, invariant) for scope in each["scopes"] for invariant in each["invariants"]
+        ):
             assert pair not in found, f"{pair} is listed twice"
             found[pair] = each["reason"]
     return found
 
 
-def why_vacuous(scope: str, law: str) -> str:
+def why_vacuous(scope: str, invariant: str) -> str:
     """Return the reason in `idle.toml` why a scope never meets a precondition, or `""`."""
-    return idle_reasons().get((scope, law), "")
+    return idle_reasons().get((scope, invariant), "")
 
 
 @cache
-def why_never_met(law: str) -> str:
+def why_never_met(invariant: str) -> str:
     """Return the invariant's declared reason why no scope meets its precondition, or `""`."""
-    premise = premises().get(law)
-    return "" if premise is None else premise.never
+    precondition = premises().get(invariant)
+    return "" if precondition is None else precondition.never
 
 
 def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
@@ -46,10 +48,18 @@ def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
         if finding not in report.but_for:
             yield f"{finding} is listed for {scope.name}, and does not occur there"
     if is_scripted(scope.name):
-        return  # a script is about few things; a test sees that each law speaks in one of them
-    for law in report.laws:
-        is_listed = bool(why_vacuous(scope.name, law.name))
-        if scope.is_counted and law.met == 0 and not (is_listed or why_never_met(law.name)):
-            yield f"the precondition of {law.name} never holds in {scope.name}"
-        if law.met and is_listed:
-            yield f"the precondition of {law.name} holds in {scope.name}, and is listed as never"
+        # a script is about few things; a test sees that each invariant applies in one of them
+        return
+    for invariant in report.laws:
+        is_listed = bool(why_vacuous(scope.name, invariant.name))
+        if (
+            scope.is_counted
+            and invariant.met == 0
+            and not (is_listed or why_never_met(invariant.name))
+        ):
+            yield f"the precondition of {invariant.name} never holds in {scope.name}"
+        if invariant.met and is_listed:
+            yield (
+                f"the precondition of {invariant.name} holds in {scope.name},"
+                " and is listed as never"
+            )

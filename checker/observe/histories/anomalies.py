@@ -194,7 +194,7 @@ class TooMuchWorkError(Exception):
 
 
 class Effort:
-    """A work budget that keeps the judge's time and memory proportional to the input's size.
+    """A work budget that keeps the checker's time and memory proportional to the input's size.
 
     It matters when many readers lack many records.
     """
@@ -255,7 +255,7 @@ class HistoryVerdict:
     cut: str = ""
     """Why the file counts as truncated; empty if it is complete."""
     unfinished: str = ""
-    """Why the judge gave up; empty if it finished."""
+    """Why the checker gave up; empty if it finished."""
     unclear: list[str] = field(default_factory=list)
     """A message for each place where the input neither proves nor rules out an anomaly."""
     left_out: list[Untested] = field(default_factory=list)

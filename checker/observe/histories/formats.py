@@ -1,4 +1,4 @@
-"""Detects the format of a client history, and passes the file to the judge for that format.
+"""Detects the format of a client history, and passes the file to the checker for that format.
 
 We read our own (native) format, the logs of Kafka's verifiable producer and consumer, and Jepsen's
 histories. Many other formats are recognised only so that the error can say what the file is.

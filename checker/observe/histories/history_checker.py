@@ -1,7 +1,7 @@
 """Judges a history in our own format: collects its events, then checks what the readers got.
 
-Produces go into a `Ledger`, and pages into the `PageStream` of their stream. `StreamJudge` compares
-the two at the end. Times are line numbers of the history.
+Produces go into a `Ledger`, and pages into the `PageStream` of their stream. `StreamChecker`
+compares the two at the end. Times are line numbers of the history.
 
 The positions of consumer groups are checked here. For example, a node acknowledges a commit of 5,
 and then one of 9. That node must not answer 5 afterwards, but another node still may.
@@ -22,7 +22,7 @@ from malachi_model.checker.observe.histories.cursor_chains import PageStream, Re
 from malachi_model.checker.observe.histories.history_files import Cutoff
 from malachi_model.checker.observe.histories.native import CommitCall, Committed, Consume, Event
 from malachi_model.checker.observe.histories.records import Attempt, Ledger
-from malachi_model.checker.observe.histories.streams import StreamJudge
+from malachi_model.checker.observe.histories.streams import StreamChecker
 from malachi_model.checker.search.report import collector_paused
 
 Group = tuple[str, str, str]
@@ -198,7 +198,7 @@ class NativeHistory:
         verdict = self._verdict
         for call, _ in self._open.values():
             verdict.calls[call.op]["lost"] += 1
-        StreamJudge(self._ledger, self._promise, self._found, verdict).judge(
+        StreamChecker(self._ledger, self._promise, self._found, verdict).judge(
             list(self._streams.values())
         )
         verdict.anomalies = self._found.sorted_by_line()

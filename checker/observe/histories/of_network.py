@@ -1,4 +1,4 @@
-"""Writes what the clients of the target protocol saw as a history, for the judge of histories.
+"""Writes what the clients of the target protocol saw as a history, for the checker of histories.
 
 An `Ask` becomes an `invoke` line, and its `Response` an `ok`, `fail` or `lost` line. One request
 may become several calls: a batch that is split over two ranges can succeed in one, and fail in the

@@ -176,7 +176,7 @@ def judge_offsets(
     effort = Effort(verdict.events + verdict.produced + sum(len(page.cells) for page in pages))
     earlier: list[tuple[PartitionLog, int]] = []
     for log in logs:
-        partition = PartitionJudge(log, found, effort)
+        partition = PartitionChecker(log, found, effort)
         try:
             partition.report_anomalies(everybody)
         except TooMuchWorkError as error:
@@ -206,7 +206,7 @@ def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdi
             )
 
 
-class PartitionJudge:
+class PartitionChecker:
     """Checks the sends and the reads of one partition for anomalies."""
 
     def __init__(self, log: PartitionLog, found: Anomalies, effort: Effort) -> None:

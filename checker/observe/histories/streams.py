@@ -25,7 +25,7 @@ from malachi_model.checker.observe.histories.native import Promise
 from malachi_model.checker.observe.histories.records import HistoryRecord, Ledger, RecordCopy
 
 
-class StreamJudge:
+class StreamChecker:
     """Checks the pages that all readers of a history received, and fills in the verdict."""
 
     def __init__(

@@ -6,7 +6,7 @@ of the two protocol generations; they write each call into a history (`history_r
 `fault_commands` runs the user's commands. `live_run` performs one whole run, `fault_evidence`
 checks that the faults had an effect, and `live_checklist` lists what was tested.
 
-`live_report` and `live_page` show what the judge of histories found. `demo` serves the
+`live_report` and `live_page` show what the checker of histories found. `demo` serves the
 simulated cluster through the same protocol. `scenarios` plays directed steps in place of the
 workload, to provoke one known bug.
 

@@ -1,6 +1,6 @@
 """Sorts the anomalies of a run by what became of their records, and names the likeliest cause.
 
-The judge calls a record lost if any reader lacks it. The auditors, who read the topic from its
+The checker calls a record lost if any reader lacks it. The auditors, who read the topic from its
 beginning when the run ends, show whether the cluster still has it.
 
 So a loss has one of three symptoms. If no reader ever got the record, it was *never delivered*. If

@@ -294,7 +294,7 @@ class RangeReader(TopicReader):
     """A reader that reads all ranges in turn.
 
     After a split, it continues in the child ranges from its position in the parent. The history
-    records all this as one stream of reads, so that the judge sees what happens at a split.
+    records all this as one stream of reads, so that the checker sees what happens at a split.
     """
 
     def __init__(self, client: G3, name: str) -> None:

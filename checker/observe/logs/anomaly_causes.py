@@ -20,7 +20,7 @@ from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.native import parse_cursor
 from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker
 from malachi_model.checker.observe.logs.log_format import LogEvent
 from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
@@ -80,8 +80,8 @@ class TracedAnomaly(NamedTuple):
 class Tracer:
     """Finds the log events that concern the records of the anomalies in a client history."""
 
-    def __init__(self, judge: EventLogJudge, anomalies: list[Anomaly]) -> None:
-        self._judge = judge
+    def __init__(self, checker: EventLogChecker, anomalies: list[Anomaly]) -> None:
+        self._checker = checker
         self._trails = [Trail(each) for each in anomalies[:FOLLOWED]]
         self._by_value: dict[object, list[Trail]] = {}
         for trail in self._trails:
@@ -92,7 +92,7 @@ class Tracer:
     def watch(self, events: Iterable[LogEvent]) -> Iterator[LogEvent]:
         """Yield the events unchanged, noting those that concern the traced anomalies."""
         for event in events:
-            with suppress(MalformedError):  # `EventLogJudge` reports a malformed event
+            with suppress(MalformedError):  # `EventLogChecker` reports a malformed event
                 self._note_writes(event)
                 if log_format.KIND_OF[event.name] == "read":
                     self._note_page(event)
@@ -114,7 +114,7 @@ class Tracer:
                 record = log_format.parse_record(records[index], "records")
                 offset = last - len(records) + 1 + index
                 key_hash = log_format.position_of(record.key, 1 << 32)
-                facts = self._judge.segments.facts_of(segment_id, event.until)
+                facts = self._checker.segments.facts_of(segment_id, event.until)
                 position = RecordPosition(
                     event.place, segment_id, offset, is_certain, key_hash, facts
                 )
@@ -180,7 +180,7 @@ class Tracer:
         """Yield the first `FOLLOWED` anomalies with causes; call this after judging the log."""
         for trail in self._trails:
             position = trail.position
-            report = self._judge.report
+            report = self._checker.report
             cause = cause_of(trail, report.impossible) or guess_cause(trail, report)
             where = ""
             if position is not None:

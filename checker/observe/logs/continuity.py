@@ -433,7 +433,7 @@ class LastStamps:
     ) -> Iterator[Mismatch]:
         """Yield the changes to a range's state that no unlogged call explains.
 
-        The `clause` of each mismatch holds the name of the changed part, not a clause id.
+        The `clause` of each mismatch holds the name of the changed part, not a rule id.
         """
         known, now = self._ranges[range_id], before.ranges[range_id]
         last, unlogged = known.stamp, unlogged_calls(ALL.difference(call_counts))

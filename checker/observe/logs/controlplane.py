@@ -129,10 +129,10 @@ class CommandLog:
             self._report.tally["commands", RECREATED] += 1
         else:
             self._report.tally["commands", ""] += 1
-            clause, about = REPAIRS[forgotten.repair].clause, frozenset({forgotten.range_id})
+            rule_id, about = REPAIRS[forgotten.repair].clause, frozenset({forgotten.range_id})
             earlier = (self.versions[self.index].place,) if self.index in self.versions else ()
             self._report.add_impossible(
-                LogViolation(event.place, "commands", clause, forgotten.text, earlier, about)
+                LogViolation(event.place, "commands", rule_id, forgotten.text, earlier, about)
             )
 
     def _note_kept_edge(self, snapshot: Metadata) -> None:
@@ -160,9 +160,9 @@ class CommandLog:
                 is_edge = "keep-edge" in event.header.repairs and is_kept_edge(
                     known.metadata, segment_id
                 )
-                clause = REPAIRS["keep-edge"].clause if is_edge else "RNG-43"
+                rule_id = REPAIRS["keep-edge"].clause if is_edge else "RNG-43"
                 violation = LogViolation(
-                    event.place, "commands", clause, text, (known.place,), frozenset(about)
+                    event.place, "commands", rule_id, text, (known.place,), frozenset(about)
                 )
                 self._report.add_impossible(violation)
                 return
@@ -237,9 +237,9 @@ class CommandLog:
         # If a control plane without one repair would reply so, cite that repair's rule.
         others = self._replies_without_each_repair(before, command).items()
         lacking = (REPAIRS[name].clause for name, other in others if is_same_reply(other, reply))
-        clause = next(lacking, COMMANDS.get(command.tag))
+        rule_id = next(lacking, COMMANDS.get(command.tag))
         related = tuple(earlier[-2:])
-        violation = LogViolation(event.place, "commands", clause or "RNG-4", text, related, about)
+        violation = LogViolation(event.place, "commands", rule_id or "RNG-4", text, related, about)
         self._report.add_impossible(violation)
         self._forget_state()
 

@@ -169,7 +169,7 @@ class DeliveryChecker:
         self._advance_window()
 
     def forget_segment(self, segment_id: SegmentId) -> None:
-        """Drop a segment that the judge no longer tracks."""
+        """Drop a segment that the checker no longer tracks."""
         if gone := self._segments.pop(segment_id, None):
             listed = self._ranges[segment_id.range_id]
             at = bisect_left(listed, gone.first, key=FIRST)
@@ -344,6 +344,6 @@ def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:
 def omission_violation(segment_id: SegmentId, omitted: Omitted) -> LogViolation:
     """Return the violation for a stored record that a page had to deliver, and omits."""
     omission, about = omitted.omission, frozenset({segment_id})
-    clause = "RDG-18" if omission.stop == inf else "RDG-14"
+    rule_id = "RDG-18" if omission.stop == inf else "RDG-14"
     text = f"{omission_text(segment_id, omitted)}, which has not expired"
-    return LogViolation(omission.page, "durability", clause, text, (omitted.acknowledged,), about)
+    return LogViolation(omission.page, "durability", rule_id, text, (omitted.acknowledged,), about)

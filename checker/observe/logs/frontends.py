@@ -20,8 +20,8 @@ from math import inf
 
 from malachi_model.checker.conform.frontend.checking.behaviours import planned_ranges
 from malachi_model.checker.conform.frontend.checking.mismatches import (
-    clause_of_call,
-    clause_of_state,
+    spec_rule_of_call,
+    spec_rule_of_state,
 )
 from malachi_model.checker.conform.frontend.checking.variants import (
     Repairs,
@@ -52,7 +52,7 @@ from malachi_model.spec.vocabulary import RangeId, VnodeId
 STATES = 64
 """The most candidate states that are tracked for a frontend that does not log its state."""
 JOURNAL = 4096
-"""The most commands that the judge remembers of a frontend's journal of recent commands."""
+"""The most commands that the checker remembers of a frontend's journal of recent commands."""
 LEARNING_CALLS = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
 """The calls through which a frontend may learn the end offset of a range."""
 CHANGING = frozenset({*SETS, "start"})
@@ -156,9 +156,9 @@ class FrontendLog:
             )
         if change := self._last.compare_stamp(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(change.field, "view")
-            clause = clause_of_state("", f"state.{part}", logged.mode)
+            spec_rule = spec_rule_of_state("", f"state.{part}", logged.mode)
             self._report_mismatch(
-                event, "continuity", change.mismatch._replace(clause=clause), (change.earlier,)
+                event, "continuity", change.mismatch._replace(clause=spec_rule), (change.earlier,)
             )
         # A stamp has only the journal's length. Keep the remembered commands if they fit it.
         known_length = len(self._journal or ())
@@ -374,12 +374,12 @@ class FrontendLog:
         self._report.tally["views", reason] += 1
 
     def _report_mismatch(
-        self, event: LogEvent, law: str, mismatch: Mismatch, others: tuple[EventPlace, ...]
+        self, event: LogEvent, invariant: str, mismatch: Mismatch, others: tuple[EventPlace, ...]
     ) -> None:
-        """Report a mismatch as a violation of `law`; `others` are the related events."""
+        """Report a mismatch as a violation of `invariant`; `others` are the related events."""
         about = frozenset(log_format.ids_named_by(event.fields))
         self._report.add_impossible(
-            LogViolation(event.place, law, mismatch.clause, str(mismatch), others, about)
+            LogViolation(event.place, invariant, mismatch.clause, str(mismatch), others, about)
         )
 
 
@@ -387,18 +387,18 @@ def judge_take_journal(
     frontend: Frontend, logged: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
     """Judge a `take_journal` call from the journal's length and those commands that are known."""
-    clause = clause_of_call(logged.op)
+    spec_rule = spec_rule_of_call(logged.op)
     if isinstance(logged.reply, list) and len(logged.reply) != before.journal:
-        return Mismatch("the number of commands", before.journal, len(logged.reply), clause)
+        return Mismatch("the number of commands", before.journal, len(logged.reply), spec_rule)
     if isinstance(logged.reply, list):
         given = (log_format.parse_command(each, "reply") for each in logged.reply)
         # `in` consumes the generator, so this tests for a subsequence.
         if not all(each in given for each in known):
             expected = {"in this order, among others,": logged_calls.reply_json(logged.op, known)}
-            return Mismatch("reply", expected, logged.reply, clause)
+            return Mismatch("reply", expected, logged.reply, spec_rule)
     if after != replace(before, journal=0):
         allowed = stamps.encode_stamp(replace(before, journal=0))
-        return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), clause)
+        return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), spec_rule)
     return [frontend]
 
 
@@ -450,7 +450,7 @@ def why_event_incomplete(event: LogEvent, logged: LoggedCall, frontend: Frontend
 
 
 def why_reply_missing(logged: LoggedCall) -> str:
-    """Return a message if an event lacks a reply that the judge needs, else an empty string.
+    """Return a message if an event lacks a reply that the checker needs, else an empty string.
 
     A reply that is always `ok` may be left out.
     """

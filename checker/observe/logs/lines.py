@@ -46,7 +46,7 @@ from malachi_model.spec.values import replace
 NODES = 4096
 """The most nodes whose last sequence number is remembered, to detect lost events."""
 AHEAD = 1 << 18
-"""The most bytes that are buffered ahead of the judge, summed over all files."""
+"""The most bytes that are buffered ahead of the checker, summed over all files."""
 LINE = 512
 """The usual size in bytes of an event that includes the frontend's state."""
 ROLES = {name: log_format.ROLE_OF[kind] for name, kind in KIND_OF.items()}
@@ -417,7 +417,7 @@ def known_event_name(line: Line) -> str | None:
 def drain_events(ahead: list[LogEvent]) -> list[LogEvent]:
     """Return the buffered events, and clear the buffer `ahead`.
 
-    The first event gets the others in its `ahead` field, so that the judge can prepare them
+    The first event gets the others in its `ahead` field, so that the checker can prepare them
     together.
     """
     events = ahead.copy()

@@ -34,7 +34,7 @@ from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch
 from malachi_model.checker.observe.logs.segments import Segments
 from malachi_model.checker.observe.logs.stamped import INSTALLS, PRODUCES, StampedCall
 from malachi_model.checker.observe.logs.stamps import NOTHING, parse_stamp
-from malachi_model.checker.observe.logs.stores import StoreJudge
+from malachi_model.checker.observe.logs.stores import StoreChecker
 from malachi_model.checker.observe.logs.views import Views
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
@@ -53,7 +53,7 @@ from malachi_model.spec.vocabulary import VnodeId
 WAITING = 10_000
 """The most calls that may wait for the control plane log entries that they refer to."""
 NODES = 1024
-"""The most frontends that the judge tracks. The same limit applies to stores."""
+"""The most frontends that the checker tracks. The same limit applies to stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
 """The calls that depend on a range's keys and ancestors."""
 SEEDS = frozenset({"seed_range_state", "seed_unrecovered_range"})
@@ -61,13 +61,13 @@ SEEDS = frozenset({"seed_range_state", "seed_unrecovered_range"})
 Indexes = list[tuple[VnodeId, int]]
 
 
-class EventLogJudge:
-    """Passes each event of a log to the judge of its frontend, store or control plane shard."""
+class EventLogChecker:
+    """Passes each event of a log to the checker of its frontend, store or control plane shard."""
 
     def __init__(self, report: LogReport) -> None:
         self.report = report
         self._logs: dict[VnodeId, CommandLog] = {}
-        self._stores: OrderedDict[str, StoreJudge] = OrderedDict()
+        self._stores: OrderedDict[str, StoreChecker] = OrderedDict()
         self._frontends: OrderedDict[str, FrontendLog] = OrderedDict()
         self._waiting: dict[str, deque[tuple[LogEvent, Indexes]]] = {}
         self._views = Views(report)
@@ -139,7 +139,7 @@ class EventLogJudge:
         """Judge a store's event, and record what it shows about its segment."""
         node = event.node
         if node not in self._stores:
-            self._stores[node] = StoreJudge(self.report, event)
+            self._stores[node] = StoreChecker(self.report, event)
         store = self._stores[node]
         if len(self._stores) > NODES:
             self._stores.popitem(last=False)
@@ -367,15 +367,15 @@ def vnode_and_index(header: log_format.LogHeader, effect: log_format.Line) -> tu
 
 
 def judge_events(
-    events: Iterable[LogEvent], judge: EventLogJudge, beyond: int | None = None
+    events: Iterable[LogEvent], checker: EventLogChecker, beyond: int | None = None
 ) -> None:
     """Judge a log's events. If `beyond` is set, stop that many after the first impossible one."""
-    report = judge.report
+    report = checker.report
     for event in events:
-        judge.add_event(event)
+        checker.add_event(event)
         if report.impossible and beyond is not None:
             beyond -= 1
             if beyond < 0:
                 report.add_flaw("stop", Exit.OK, f"stopped at {event.place}; --all reads on")
                 break
-    judge.finish()
+    checker.finish()

@@ -150,7 +150,7 @@ def parse_header(line: Line) -> LogHeader:
 def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
     """Parse JSON, keeping large integers exact. Raises orjson's JSONDecodeError.
 
-    A hole in the protocol lets offsets double, and orjson would round those beyond 64 bits.
+    A bug in the protocol lets offsets double, and orjson would round those beyond 64 bits.
     """
     found = loads(raw)
     return json.loads(raw) if LONG in raw.translate(ZEROS) else found
@@ -311,7 +311,7 @@ def parse_segment_id(term: terms.Term, name: str) -> SegmentId:
 def parse_command(term: terms.Term, name: str) -> Command:
     """Parse a command, accepting a negative start offset in a registration.
 
-    A hole in the protocol lets correct frontends register such offsets.
+    A bug in the protocol lets correct frontends register such offsets.
     """
     match term:
         case [RegisterSegment.tag, range_id, segment_id, replicas, start]:

@@ -58,7 +58,7 @@ class LogInvariant(NamedTuple):
     """The kinds of events that must be logged for the invariant to be judged completely."""
 
 
-LAWS: Mapping[str, LogInvariant] = {
+INVARIANTS: Mapping[str, LogInvariant] = {
     **{
         kind: LogInvariant("each call does what the reference does", (kind,))
         for kind in FRONTEND_KINDS
@@ -76,17 +76,17 @@ LAWS: Mapping[str, LogInvariant] = {
 }
 
 
-def roles_compared_by(law: str) -> set[str]:
+def roles_compared_by(invariant: str) -> set[str]:
     """Return the roles of the nodes whose events an invariant compares."""
-    roles = {log_format.ROLE_OF[kind] for kind in LAWS[law].kinds}
-    return roles | {"frontend"} if law in {"continuity", "replies"} else roles
+    roles = {log_format.ROLE_OF[kind] for kind in INVARIANTS[invariant].kinds}
+    return roles | {"frontend"} if invariant in {"continuity", "replies"} else roles
 
 
 class LogViolation(NamedTuple):
     """An event that breaks an invariant."""
 
     place: EventPlace
-    law: str
+    invariant: str
     clause: str
     text: str
     """A description of what the log shows, and of what the specification allows."""
@@ -106,7 +106,7 @@ class LogViolation(NamedTuple):
 
     def as_json(self) -> dict[str, object]:
         """Return this violation as an object of the JSON report."""
-        said = {name: getattr(self, name) for name in ("law", "clause", "text")}
+        said = {"law": self.invariant, "clause": self.clause, "text": self.text}
         others = [each._asdict() for each in self.contradicts]
         return {"event": self.place._asdict(), **said, "contradicts": others}
 
@@ -131,11 +131,15 @@ class Variation(NamedTuple):
 class CheckedShare(NamedTuple):
     """How often an invariant applied to an event, and how often it could be checked."""
 
-    law: str
+    invariant: str
     judged: int
     of: int
     reason: str
     """The most frequent reason for not judging; empty if the invariant was judged completely."""
+
+    def as_json(self) -> dict[str, object]:
+        """Return this as an object of the JSON report."""
+        return {"law": self.invariant, "judged": self.judged, "of": self.of, "reason": self.reason}
 
 
 @dataclass(slots=True)
@@ -152,7 +156,7 @@ class LogReport:
     harm: list[LogViolation] = field(default_factory=list)
     """The broken guarantees to clients, such as a lost acknowledged record.
 
-    A hole in the protocol can cause these even if every node followed the rules.
+    A bug in the protocol can cause these even if every node followed the rules.
     """
     variations: dict[str, Variation] = field(default_factory=dict)
     signs: list[LossHint] = field(default_factory=list)
@@ -247,7 +251,9 @@ class LogReport:
         """
         absent = self.kinds - self.seen
         if not self.has_unnumbered:
-            absent &= {kind for each in self.impossible for kind in LAWS[each.law].kinds}
+            absent &= {
+                kind for each in self.impossible for kind in INVARIANTS[each.invariant].kinds
+            }
         if absent:
             said = f"no event of these kinds came: {', '.join(sorted(absent))}. If they were"
             self.add_flaw("absent", Exit.OK, f"{said} filtered out, take them out of the header")
@@ -273,14 +279,14 @@ class LogReport:
 
     def coverage(self) -> Iterator[CheckedShare]:
         """Yield for each invariant how often it was checked, and the main reason for any gap."""
-        for name, law in LAWS.items():
+        for name, invariant in INVARIANTS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
             total, judged = reasons.total(), reasons.pop("", 0)
             reason = reasons.most_common(1)[0][0] if reasons else ""
             # A gap in what is logged at all takes precedence over the reasons of single events.
-            if missing := [kind for kind in law.kinds if kind not in self.kinds]:
+            if missing := [kind for kind in invariant.kinds if kind not in self.kinds]:
                 reason = f"the header's kinds lack {', '.join(missing)}"
-            elif kind := next((each for each in law.kinds if each in self.lacking), None):
+            elif kind := next((each for each in invariant.kinds if each in self.lacking), None):
                 reason = f"the kinds of {self.lacking[kind]} lack {kind}"
             elif absent := sorted(roles_compared_by(name) - self.nodes.keys()):
                 reason = f"no {absent[0]} is logged"
@@ -343,17 +349,19 @@ class LogReport:
     def _items_of_checks(self, required: Collection[str] | None) -> Iterator[Item]:
         """Yield the result of each required check that has found no harm."""
         # A check is idle if no event needed it. By default that is fine, unless all are idle.
-        shares = [each for each in self.coverage() if required is None or each.law in required]
-        idle = [share.law for share in shares if share.reason == IDLE]
+        shares = [
+            each for each in self.coverage() if required is None or each.invariant in required
+        ]
+        idle = [share.invariant for share in shares if share.reason == IDLE]
         may_be_idle = required is None and len(idle) < len(shares)
-        harmed = {violation.law for violation in self.harm}
-        for law, judged, _, reason in shares:
-            if law in idle and may_be_idle:
+        harmed = {violation.invariant for violation in self.harm}
+        for invariant, judged, _, reason in shares:
+            if invariant in idle and may_be_idle:
                 continue
             if reason:
-                yield Untested(f"`{law}`", reason, kind=PARTIAL)
-            elif law not in harmed:
-                yield Passed(f"`{law}`", judged, "comparison")
+                yield Untested(f"`{invariant}`", reason, kind=PARTIAL)
+            elif invariant not in harmed:
+                yield Passed(f"`{invariant}`", judged, "comparison")
         if idle and may_be_idle:
             yield Untested(checks_phrase(idle), "no such event occurred", is_optional=True)
 
@@ -385,25 +393,29 @@ class LogReport:
             summary += f"; harm in {self._harmed_segments}"
         if self.events and not self.impossible:
             complete = sum(not each.reason for each in self.coverage())
-            summary += f"; {complete} of {len(LAWS)} checks complete"
+            summary += f"; {complete} of {len(INVARIANTS)} checks complete"
         yield summary
 
     def _unchecked_lines(self, required: Collection[str]) -> Iterator[str]:
         """Yield the report's lines on how completely the log allowed each check to be judged."""
-        shares = [each for each in self.coverage() if not required or each.law in required]
-        harmed = {each.law for each in self.harm}
-        passed = [each.law for each in shares if not each.reason and each.law not in harmed]
+        shares = [each for each in self.coverage() if not required or each.invariant in required]
+        harmed = {each.invariant for each in self.harm}
+        passed = [
+            each.invariant for each in shares if not each.reason and each.invariant not in harmed
+        ]
         if required and passed:
             yield f"These required checks passed on the logged events: {', '.join(passed)}"
         if partial := [each for each in shares if each.reason not in {"", IDLE}]:
             yield "The log says too little for these checks:"
-        for law, judged, total, reason in partial:
+        for invariant, judged, total, reason in partial:
             share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
             share = f"only the {total:,} logged" if 0 < total == judged else share
-            yield f"  {law:<11} {share} checked: {reason}"
-        if idle := [each.law for each in shares if each.reason == IDLE]:
+            yield f"  {invariant:<11} {share} checked: {reason}"
+        if idle := [each.invariant for each in shares if each.reason == IDLE]:
             yield f"No event puts these checks to the test: {', '.join(idle)}"
-        if others := [each.law for each in self.coverage() if each.reason and each not in shares]:
+        if others := [
+            each.invariant for each in self.coverage() if each.reason and each not in shares
+        ]:
             yield f"Not required, and not completely checked: {', '.join(others)}"
 
     def as_json(self) -> dict[str, object]:
@@ -416,7 +428,10 @@ class LogReport:
                 {"first": first._asdict(), "times": times, "by": allowance}
                 for first, times, allowance in sorted(self.variations.values())
             ],
-            "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.coverage()],
+            "laws": [
+                {**each.as_json(), "sentence": INVARIANTS[each.invariant][0]}
+                for each in self.coverage()
+            ],
             "repairs": self.repair_coverage()._asdict(),
             "notes": self.flaw_lines(),
         }

@@ -265,7 +265,7 @@ def allowed_variations(op: str) -> str:
 def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behaviours.Behaviour]:
     """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = logged.authorities[0] if logged.authorities else frontend.view
-    world = Backend(
+    backend = Backend(
         logged.mode, authority, policies=logged.policies, repairs=logged.repairs.of_plane
     )
     asked = behaviours.CallInput(
@@ -277,16 +277,16 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
         yield from behaviours.allowed_behaviours(
             asked,
             state,
-            world,
+            backend,
             lambda one, *rest: behaviours.run_on_reference(*one, *rest),
             repairs,
         )
-        yield from behaviours.behaviours_in_other_orders(asked, frontend, world, repairs)
+        yield from behaviours.behaviours_in_other_orders(asked, frontend, backend, repairs)
         if logged.op == behaviours.UNLEARNED.name and logged.args["range"] in logged.planned & {
             *frontend.offsets
         }:
             yield behaviours.run_on_reference(
-                *asked._replace(operation=behaviours.UNLEARNED), frontend, world
+                *asked._replace(operation=behaviours.UNLEARNED), frontend, backend
             )
         return
     # A read call is free in how it asks the stores, so only their answers are replayed. It may or
@@ -297,7 +297,7 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
         yield from behaviours.allowed_behaviours(
             asked,
             PossibleState(frontend),
-            world,
+            backend,
             partial(replay_read, reads, bounding_frontend),
             repairs,
             made,
@@ -334,10 +334,10 @@ def replay_read(
     bounding_frontend: Frontend | None,
     asked: behaviours.CallInput,
     frontend: Frontend,
-    world: Backend,
+    backend: Backend,
 ) -> behaviours.Behaviour:
     """Run a read call on stores that hold only what the logged `reads` returned."""
-    stores = LoggedStores(world, reads, bounding_frontend)
+    stores = LoggedStores(backend, reads, bounding_frontend)
     return stores.behaviour(asked.operation, *asked.operation.run(frontend, asked.args, stores))
 
 
@@ -347,8 +347,8 @@ class LoggedStores(behaviours.PredictionEffects):
     A read that they cannot answer is added to `exchanges`.
     """
 
-    def __init__(self, world: Backend, reads: Reads, bounding_frontend: Frontend | None) -> None:
-        super().__init__(world)
+    def __init__(self, backend: Backend, reads: Reads, bounding_frontend: Frontend | None) -> None:
+        super().__init__(backend)
         self._reads = reads
         self._bounding_frontend = bounding_frontend
         """If set, reads of an active segment stop at this frontend's offset counter."""
@@ -380,7 +380,7 @@ class LoggedStores(behaviours.PredictionEffects):
                 found = found or Eof()
         if found is None:
             missed = ReadEffect(broker, segment_id, offset, max_records)
-            self.exchanges.append(environment.RoundTrip(missed, UNANSWERED, self.world))
+            self.exchanges.append(environment.RoundTrip(missed, UNANSWERED, self.backend))
         return found or UNANSWERED
 
 
@@ -410,12 +410,12 @@ def effects_mismatch(behaviour: behaviours.Behaviour, logged: LoggedCall) -> Mis
                 actual_effect.command, expected, logged.op
             ):
                 return extra_command_mismatch(actual_effect.command, allowed, observed, logged.op)
-            clause = mismatches.clause_of_effect(logged.op, expected_effect, "")
+            rule_id = mismatches.spec_rule_of_effect(logged.op, expected_effect, "")
             return Mismatch(
                 f"effect ({environment.KINDS[type(actual_effect or expected_effect)]})",
                 allowed,
                 observed,
-                clause,
+                rule_id,
             )
     return None
 
@@ -429,11 +429,11 @@ def is_extra_command(command: Command, expected: Sequence[Effect | None], op: st
 
 
 def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
-    """Return the mismatch for a command that the call should not send, with its clause."""
+    """Return the mismatch for a command that the call should not send, with its rule."""
     if isinstance(command, SealSegment):
         return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
-    clause = mismatches.clause_of_effect(op, CommandEffect(command), "")
-    return Mismatch("effect (command)", allowed, observed, clause)
+    rule_id = mismatches.spec_rule_of_effect(op, CommandEffect(command), "")
+    return Mismatch("effect (command)", allowed, observed, rule_id)
 
 
 def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
@@ -451,19 +451,19 @@ def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
     )
     for index, name in enumerate(parts):
         path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
-    clause = mismatches.clause_of_refusal(logged.op, [reply])
+    rule_id = mismatches.spec_rule_of_refusal(logged.op, [reply])
     match logged.reply:
-        case {"error": str(error)} if not clause:
-            clause = mismatches.clause_naming_error(logged.op, error)
-    clause = clause or mismatches.clause_of_reply(logged.op, path)
+        case {"error": str(error)} if not rule_id:
+            rule_id = mismatches.spec_rule_naming_error(logged.op, error)
+    rule_id = rule_id or mismatches.spec_rule_of_reply(logged.op, path)
     is_page = path == ("reply.ok" if logged.op == "read" else "reply.records")
     if (
         is_page
         and isinstance(mismatch.observed, list)
         and len(mismatch.observed) > logged.args["max"]
     ):
-        clause = "RDG-9"
-    return mismatch._replace(path=path, clause=clause)
+        rule_id = "RDG-9"
+    return mismatch._replace(path=path, clause=rule_id)
 
 
 def in_range_order(reply: Term) -> Term:

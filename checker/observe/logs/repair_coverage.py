@@ -19,7 +19,7 @@ The others change what a coordinator or a server decides, and no event says that
 
 
 class RepairCoverage(NamedTuple):
-    """The claimed repairs in three groups, each in the order of their clauses."""
+    """The claimed repairs in three groups, each in the order of their rules."""
 
     checked: list[str]
     """Those without which some judged event would have been another."""

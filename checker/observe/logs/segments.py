@@ -38,7 +38,7 @@ from malachi_model.checker.observe.logs.segment_facts import (
     signs_of_loss,
     widen_span,
 )
-from malachi_model.checker.observe.logs.stores import GROWING, CopyState, StoreJudge
+from malachi_model.checker.observe.logs.stores import GROWING, CopyState, StoreChecker
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
@@ -100,7 +100,7 @@ class ReportedAnswer(NamedTuple):
 class Segments:
     """Tracks recent segments, and checks that stores gave the answers that other nodes report."""
 
-    def __init__(self, report: LogReport, stores: Mapping[str, StoreJudge]) -> None:
+    def __init__(self, report: LogReport, stores: Mapping[str, StoreChecker]) -> None:
         self._report = report
         self._stores = stores
         self.consumers = Consumers(report)
@@ -108,7 +108,7 @@ class Segments:
         self._facts: OrderedDict[SegmentId, SegmentFacts] = OrderedDict()
         self._claims: deque[ReportedAnswer] = deque()
         self._forgotten = -inf
-        """The time before which the judge no longer remembers what was logged about segments."""
+        """The time before which the checker no longer remembers what was logged about segments."""
         self._gaps: list[tuple[float, float]] = []
         """The time intervals in which commands are missing from the log."""
         self._created: OrderedDict[RangeId, float] = OrderedDict()
@@ -670,7 +670,7 @@ def log_ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
     return not header.is_ended and last.until <= time and header.until <= time + LAG
 
 
-def is_read_past(store: StoreJudge, claim: ReportedAnswer) -> bool:
+def is_read_past(store: StoreChecker, claim: ReportedAnswer) -> bool:
     """Return whether a store's log has been read past the time of another node's `claim`.
 
     A claim is that node's report of a store's answer. Clock skew is allowed for.
@@ -689,7 +689,7 @@ def unconfirmed_violation(
 
     `late` holds the events in which a store gave that answer, but only after `claim` reported it.
     """
-    law, _, clause = NEEDS[claim.sort]
+    invariant, _, rule_id = NEEDS[claim.sort]
     name, end = key_text(claim.segment_id), claim.number
     answers = {at: place for (at, node), place in facts.latches.items() if node in facts.replicas}
     if claim.sort == "stored":
@@ -701,4 +701,6 @@ def unconfirmed_violation(
     if late:
         text = f"segment {name} is said to end at {end} before any store has answered that"
     about = frozenset({claim.segment_id})
-    return LogViolation(claim.place, law, clause, text, late or tuple(answers.values()), about)
+    return LogViolation(
+        claim.place, invariant, rule_id, text, late or tuple(answers.values()), about
+    )

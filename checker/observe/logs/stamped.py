@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.conform.frontend.checking.mismatches import clause_of_state
+from malachi_model.checker.conform.frontend.checking.mismatches import spec_rule_of_state
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
@@ -217,11 +217,11 @@ def state_mismatch(
     if expected == after:
         return None
     return stamp_mismatch(
-        expected, after, lambda part: clause_of_state(logged.op, part, logged.mode)
+        expected, after, lambda part: spec_rule_of_state(logged.op, part, logged.mode)
     )
 
 
-def stamp_mismatch(expected: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
+def stamp_mismatch(expected: Stamp, after: Stamp, rule_id: Callable[[str], str]) -> Mismatch | None:
     """Return the first difference of the logged state `after` from the expected one, or None."""
     pairs: list[tuple[str, log_format.Line, log_format.Line]] = []
     for range_id, range_stamp in after.ranges.items():
@@ -235,7 +235,9 @@ def stamp_mismatch(expected: Stamp, after: Stamp, clause: Callable[[str], str]) 
         for part in allowed | observed:
             if allowed.get(part) != observed.get(part):
                 path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
-                return Mismatch(path, allowed.get(part), observed.get(part), clause(field))
+                return Mismatch(path, allowed.get(part), observed.get(part), rule_id(field))
     if expected.journal == after.journal:
         return None
-    return Mismatch("the length of the journal", expected.journal, after.journal, clause("journal"))
+    return Mismatch(
+        "the length of the journal", expected.journal, after.journal, rule_id("journal")
+    )

@@ -67,7 +67,7 @@ def copy_after(event: LogEvent, segment_id: SegmentId) -> CopyState | None:
             raise MalformedError(f"reply is neither an error nor {expected} in integers")
 
 
-class StoreJudge:
+class StoreChecker:
     """Judges the events of one store, and tracks its copies of segments."""
 
     def __init__(self, report: LogReport, first: LogEvent) -> None:
@@ -197,11 +197,11 @@ def store_mismatch(
         answered = after.size if None in {before.size, after.size} else size_in_bytes
         if (expected, answered) == (after.end, after.size):
             return None
-        clause = "ROL-1" if before.is_fenced else "ROL-43"
-        return Mismatch("reply", {"ok": [expected, answered]}, event.fields["reply"], clause)
+        rule_id = "ROL-1" if before.is_fenced else "ROL-43"
+        return Mismatch("reply", {"ok": [expected, answered]}, event.fields["reply"], rule_id)
     # The last record stands for its batch, however long that is.
     _, reply = store.append(Log(Offset(end + batch_size - 1), (), latch), ONE)
     if reply == (Sealed(Offset(after.end)) if after.is_fenced else Appended(Offset(after.end - 1))):
         return None
-    clause = "ROL-2" if is_fenced else "ROL-31"
-    return Mismatch("reply", recorded_calls.write_reply(reply), event.fields["reply"], clause)
+    rule_id = "ROL-2" if is_fenced else "ROL-31"
+    return Mismatch("reply", recorded_calls.write_reply(reply), event.fields["reply"], rule_id)

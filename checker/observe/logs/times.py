@@ -44,9 +44,9 @@ def looks_like_milliseconds(time: float) -> bool:
 def parse_time(term: Any, name: str, unit: str | None = None) -> float:  # noqa: ANN401 # any JSON value
     """Convert a number or an RFC 3339 date to milliseconds.
 
-    Raises MalformedError. Clock skew and all windows of the judge are in milliseconds, so a time in
-    another unit would give wrong verdicts. A number that looks like another unit is refused, unless
-    `unit` names it.
+    Raises MalformedError. Clock skew and all windows of the checker are in milliseconds, so a time
+    in another unit would give wrong verdicts. A number that looks like another unit is refused,
+    unless `unit` names it.
     """
     if type(term) is Milliseconds:
         if abs(term) < LATEST:

@@ -2,7 +2,7 @@
 
 A frontend is blamed only if one of its calls is a mismatch with the specification. Harm to clients
 is attributed to that mismatch if it disappears when the same schedule runs with the reference as
-every frontend. Harm without a mismatch is a hole in the documented protocol.
+every frontend. Harm without a mismatch is a bug in the documented protocol.
 
 A seed that reaches new code or a mismatch is *mutated*, as in a fuzzer. For example, the seed
 `31.960` is made on turn 9. It keeps the first 60% of the actions of seed 31, and draws the rest
@@ -46,7 +46,7 @@ LATE = 20
 
 For comparison, a message takes up to six milliseconds.
 """
-SERVICE = "worse service"
+WORSE_SERVICE = "worse service"
 OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
 """The kinds of harm that concern the delivery of records."""
 
@@ -55,7 +55,7 @@ class Damage(IntEnum):
     """How much harm a mismatch caused to clients in the simulated runs."""
 
     NONE = 0
-    SERVICE = 1
+    WORSE_SERVICE = 1
     """No guarantee is broken, but a client request has a worse outcome than with the reference.
 
     This is judged by the first request whose outcome differs.
@@ -78,20 +78,20 @@ class SeedFailure:
         """How much harm this failure caused to clients."""
         if self.harm is None:
             return Damage.NONE
-        return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
+        return Damage.WORSE_SERVICE if self.harm.kind == WORSE_SERVICE else Damage.PROMISE
 
 
 def mismatch_cause(run: SeedRun) -> tuple[str, str] | None:
-    """Return the call name and the clause of a run's mismatch, or None if it has none."""
-    return run.departure and (run.departure.op, run.departure.mismatch.clause)
+    """Return the call name and the rule of a run's mismatch, or None if it has none."""
+    return run.mismatch and (run.mismatch.op, run.mismatch.mismatch.clause)
 
 
 def failure_signature(run: SeedRun) -> tuple[object, ...]:
     """Return a key that identifies a run's failure, so that shrinking keeps the same failure."""
-    if run.departure is None:
+    if run.mismatch is None:
         return (bool(run.known),)
-    reply = getattr(run.steps[run.departure.step], "reply", None)
-    return mismatch_cause(run), short_path(run.departure.mismatch.path), isinstance(reply, Crashed)
+    reply = getattr(run.steps[run.mismatch.step], "reply", None)
+    return mismatch_cause(run), short_path(run.mismatch.mismatch.path), isinstance(reply, Crashed)
 
 
 def replay_with(run: SeedRun, member: LocalMember, schedule: Schedule | None = None) -> SeedRun:
@@ -110,7 +110,7 @@ def harm_kinds(run: SeedRun) -> set[str]:
 def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     """Return a harm to clients that the reference avoids on the same schedule, or None.
 
-    Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
+    Any mismatch shifts later events, and so may hit a bug of the protocol by chance. To rule that
     out, the reference replays the run `controls` more times with slightly different timing, and
     must not show the same harm.
     """
@@ -119,7 +119,7 @@ def harm_beyond_reference(run: SeedRun, controls: int = 0) -> ClientHarm | None:
     kinds = {each.kind for each in run.harm} - harm_kinds(replay)
     for number in range(controls if kinds else 0):
         kinds -= harm_kinds(replay_with(run, reference, jittered(run.schedule, number)))
-    # One hole harms records in several ways, so none counts where the reference has one.
+    # One bug harms records in several ways, so none counts where the reference has one.
     if any(each.kind in OF_RECORDS for each in replay.harm):
         kinds -= OF_RECORDS
     if kinds:
@@ -139,15 +139,15 @@ def worse_service(run: SeedRun, replay: SeedRun) -> ClientHarm | None:
         if (expected := reference_outcomes.get(key))
         and (is_worse(actual, expected) or is_worse(expected, actual))
     ]
-    if not pairs or run.departure is None:
+    if not pairs or run.mismatch is None:
         return None
     actual, expected = min(pairs, key=lambda pair: min(pair[0].time, pair[1].time))
-    if not is_worse(actual, expected) or actual.time < run.steps[run.departure.step].time:
+    if not is_worse(actual, expected) or actual.time < run.steps[run.mismatch.step].time:
         return None
     text = f"{actual.outcome}; with the reference it {expected.outcome}"
     if actual.rank == expected.rank:
         text = f"{actual.outcome} {actual.time - expected.time} ms later than with the reference"
-    return ClientHarm(SERVICE, "", f"{actual.request} {text}")
+    return ClientHarm(WORSE_SERVICE, "", f"{actual.request} {text}")
 
 
 def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
@@ -196,9 +196,9 @@ class ParentSeed:
 
 def percent_before_mismatch(run: SeedRun) -> int:
     """Return how far a run got before its mismatch, in percent of its actions, or 0 without one."""
-    if run.departure is None:
+    if run.mismatch is None:
         return 0
-    time, actions = run.steps[run.departure.step].time, run.schedule.actions
+    time, actions = run.steps[run.mismatch.step].time, run.schedule.actions
     return min(95, 1 + 100 * sum(each.at <= time for each in actions) // len(actions))
 
 
@@ -235,24 +235,24 @@ class Campaign:
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
     """Totals over all runs: records acknowledged, records delivered, and answers checked."""
-    departures: dict[tuple[str, str], SeedFailure] = field(default_factory=dict)
-    holes: dict[str, SeedFailure] = field(default_factory=dict)
+    mismatches: dict[tuple[str, str], SeedFailure] = field(default_factory=dict)
+    bugs: dict[str, SeedFailure] = field(default_factory=dict)
     """The failures that harm clients although every call was allowed, by the kind of harm."""
-    runs_with_holes: int = 0
-    """The number of runs that showed at least one of `holes`."""
+    runs_with_bugs: int = 0
+    """The number of runs that showed at least one of `bugs`."""
     unjudged: set[str] = field(default_factory=set)
     faults: set[str] = field(default_factory=set)
     """The faults that the schedule of some run had."""
     known: Counter[tuple[str, str]] = field(default_factory=Counter)
     """For each known failure, the number of runs that showed it.
 
-    Harm in those runs is not attributed to a hole of the protocol.
+    Harm in those runs is not attributed to a bug of the protocol.
     """
 
     @property
     def damage(self) -> Damage | None:
         """The worst effect of any mismatch on clients; None if there was no mismatch."""
-        return max((each.damage for each in self.departures.values()), default=None)
+        return max((each.damage for each in self.mismatches.values()), default=None)
 
     def play_seeds(
         self, first: str, number: int, *, is_steered: bool = True, needs_steps: bool = False
@@ -299,34 +299,34 @@ class Campaign:
         self.faults |= run.schedule.faults
         self.known.update(run.known)
         if cause := mismatch_cause(run):
-            known = self.departures.setdefault(cause, SeedFailure(run, None, 0))
+            known = self.mismatches.setdefault(cause, SeedFailure(run, None, 0))
             known.seeds += 1
             # Comparing with the reference is slow, so do it only if this run may show worse harm.
-            if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
+            if known.damage < (Damage.PROMISE if run.harm else Damage.WORSE_SERVICE):
                 found = SeedFailure(run, harm_beyond_reference(run, CONTROLS), known.seeds)
-                self.departures[cause] = max(known, found, key=lambda each: each.damage)
+                self.mismatches[cause] = max(known, found, key=lambda each: each.damage)
         elif run.reported and not run.known:
-            self.runs_with_holes += 1
+            self.runs_with_bugs += 1
             for kind, harm in run.reported.items():
-                self.holes.setdefault(kind, SeedFailure(run, harm, 0)).seeds += 1
+                self.bugs.setdefault(kind, SeedFailure(run, harm, 0)).seeds += 1
 
     def add(self, later: "Campaign") -> None:
         """Merge the counts, coverage and failures of a later range of seeds into these results."""
         self.seed = later.seed
         self.runs += later.runs
         self.calls += later.calls
-        self.runs_with_holes += later.runs_with_holes
+        self.runs_with_bugs += later.runs_with_bugs
         self.judged.update(later.judged)
         self.unjudged |= later.unjudged
         self.faults |= later.faults
         self.known.update(later.known)
         self.coverage.add(later.coverage)
-        for cause, found in later.departures.items():
-            known = self.departures.get(cause, SeedFailure(found.run, None, 0))
+        for cause, found in later.mismatches.items():
+            known = self.mismatches.get(cause, SeedFailure(found.run, None, 0))
             worse = max(known, found, key=lambda each: each.damage)
-            self.departures[cause] = SeedFailure(worse.run, worse.harm, known.seeds + found.seeds)
-        for kind, found in later.holes.items():
-            self.holes.setdefault(kind, SeedFailure(found.run, found.harm, 0)).seeds += found.seeds
+            self.mismatches[cause] = SeedFailure(worse.run, worse.harm, known.seeds + found.seeds)
+        for kind, found in later.bugs.items():
+            self.bugs.setdefault(kind, SeedFailure(found.run, found.harm, 0)).seeds += found.seeds
 
     def shrink(
         self, failure: SeedFailure, show: Callable[[str], None] | None = None
@@ -356,19 +356,19 @@ class Campaign:
     ) -> SeedFailure | None:
         """Play `schedule`, and return its failure if it fails in the same way as `failure`."""
         wanted = failure.harm
-        run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
+        run = play(schedule, self.members, until_mismatch=wanted is None, needs_steps=needs_steps)
         if failure_signature(run) != failure_signature(failure.run):
             return None
         if wanted is None:
             return SeedFailure(run, None, failure.seeds)
-        if run.departure is None:
+        if run.mismatch is None:
             if wanted.kind in all_invariants():
                 check_invariants(run, self.members)
             harm = run.reported.get(wanted.kind)
-            # Harm that no known hole explains must not shrink to harm that one does explain.
+            # Harm that no known bug explains must not shrink to harm that one does explain.
             if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
                 return None
-        elif wanted.kind == SERVICE:
+        elif wanted.kind == WORSE_SERVICE:
             harm = worse_service(run, replay_with(run, LocalMember(repairs=schedule.shape.repairs)))
         else:
             harm = harm_beyond_reference(run) if wanted.kind in harm_kinds(run) else None

@@ -1,10 +1,9 @@
-"""Measures which branches, clauses and pairs of clauses of the reference a run reaches.
+"""Measures which branches, spec rules and pairs of spec rules of the reference a run reaches.
 
 During measurement, the functions of the reference run with a probe in each branch. A tracer would
 see the same, but make every other function of the cluster several times slower.
 
-A clause is a numbered rule of the specification, such as ROL-3. A branch reaches the rules that its
-comment or docstring cites.
+A branch reaches the rules that its comment or docstring cites.
 """
 
 import ast
@@ -26,7 +25,7 @@ CHAPTERS = (
     *("frontend", "ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
     *("commanding", "controlplane", "coordinating", "store", "vnodes"),
 )
-CLAUSE = re.compile(r"[A-Z]{3}-\d+")
+RULE_ID = re.compile(r"[A-Z]{3}-\d+")
 WAYS = {Kind.CALL: "called", Kind.THEN: "if", Kind.ELSE: "else", Kind.CASE: "case"}
 """The kinds of branches that are measured, and what a report calls them."""
 
@@ -39,7 +38,7 @@ class CoveragePoint(NamedTuple):
     function: str
     way: str
     clauses: tuple[str, ...]
-    """The clauses cited in the function's docstring, or in the branch's comment."""
+    """The rules cited in the function's docstring, or in the branch's comment."""
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line} {self.function}: {self.way}"
@@ -61,14 +60,14 @@ def points_in(function: ast.FunctionDef, file: str, lines: list[str]) -> dict[in
     points = {}
     for branch in branches_in(function):
         if branch.kind in WAYS and not (branch.kind is Kind.ELSE and branch.node in searches):
-            clauses = tuple(CLAUSE.findall(_citation(branch, lines)))
+            rule_ids = tuple(RULE_ID.findall(_citation(branch, lines)))
             way = WAYS[branch.kind]
-            points[branch.number] = CoveragePoint(file, branch.line, function.name, way, clauses)
+            points[branch.number] = CoveragePoint(file, branch.line, function.name, way, rule_ids)
     return points
 
 
 def _citation(branch: Branch, lines: list[str]) -> str:
-    """Return the text that cites a branch's clauses: a docstring's start, or a block's comment."""
+    """Return the text that cites a branch's rules: a docstring's start, or a block's comment."""
     match branch.node:
         case ast.FunctionDef() as function:
             return (ast.get_docstring(function) or "").partition("]")[0]
@@ -121,32 +120,32 @@ def bits_in(number: int) -> Iterator[int]:
 
 
 class ReferenceCoverage:
-    """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
+    """The branches, rules and pairs of rules of the reference that all runs have reached."""
 
     def __init__(self) -> None:
         self.branches = probed_reference()[0]
         self.reached: set[int] = set()
         self.pairs = 0
-        """The number of distinct pairs of clauses that were reached one after the other.
+        """The number of distinct pairs of rules that were reached one after the other.
 
         A pair (A, B) means that one call of a frontend reached A, and its next call reached B. The
         first must be a call that can change the frontend.
         """
         cited = sorted({one for branch in self.branches for one in branch.clauses})
-        self._bits = {clause: 1 << index for index, clause in enumerate(cited)}
-        """Maps each clause to one bit, so that a set of clauses can be stored as an integer."""
+        self._bits = {rule_id: 1 << index for index, rule_id in enumerate(cited)}
+        """Maps each rule to one bit, so that a set of rules can be stored as an integer."""
         self._hit: set[int] = set()
         """The indices of the branches that the current call has taken. The probes add to it."""
         self._paths: dict[frozenset[int], int] = {}
-        """Maps the set of branches that a call took to the bit set of its clauses."""
+        """Maps the set of branches that a call took to the bit set of its rules."""
         self._last: dict[str, int] = {}
         """For each frontend, the bit set of the rules that its last changing call reached."""
         self._after_call: dict[int, int] = {}
-        """Maps the set of clauses that a call reached to the clauses that following calls reached.
+        """Maps the set of rules that a call reached to the rules that following calls reached.
 
         Both sets are stored as bits of an integer.
         """
-        self._after_clause = dict.fromkeys(self._bits.values(), 0)
+        self._after_spec_rule = dict.fromkeys(self._bits.values(), 0)
         """For the bit of each rule, the bit set of the rules that a following call reached."""
 
     @contextmanager
@@ -168,34 +167,34 @@ class ReferenceCoverage:
             self._hit.clear()
 
     def end_call(self, node: str, *, is_query: bool) -> None:
-        """Mark the end of a frontend's call, and record its branches and clause pairs."""
+        """Mark the end of a frontend's call, and record its branches and rule pairs."""
         path = frozenset(self._hit)
         self._hit.clear()
-        if (clauses := self._paths.get(path)) is None:
+        if (rule_ids := self._paths.get(path)) is None:
             self.reached |= path
             cited = {one for index in path for one in self.branches[index].clauses}
-            clauses = self._paths[path] = sum(map(self._bits.__getitem__, cited))
+            rule_ids = self._paths[path] = sum(map(self._bits.__getitem__, cited))
         last = self._last.get(node, 0)
         # Count the pairs only if this call reached a rule that is new after such a call.
         known = self._after_call.get(last, 0)
-        if clauses & ~known:
-            self._after_call[last] = known | clauses
+        if rule_ids & ~known:
+            self._after_call[last] = known | rule_ids
             for bit in bits_in(last):
-                self.pairs += (clauses & ~self._after_clause[bit]).bit_count()
-                self._after_clause[bit] |= clauses
+                self.pairs += (rule_ids & ~self._after_spec_rule[bit]).bit_count()
+                self._after_spec_rule[bit] |= rule_ids
         if not is_query:
-            self._last[node] = clauses
+            self._last[node] = rule_ids
 
     def add(self, other: "ReferenceCoverage") -> None:
-        """Merge the branches and clause pairs that other runs reached into this coverage."""
+        """Merge the branches and rule pairs that other runs reached into this coverage."""
         self.reached |= other.reached
-        for bit, after in other._after_clause.items():  # noqa: SLF001 - of the same class
-            self.pairs += (after & ~self._after_clause[bit]).bit_count()
-            self._after_clause[bit] |= after
+        for bit, after in other._after_spec_rule.items():  # noqa: SLF001 - of the same class
+            self.pairs += (after & ~self._after_spec_rule[bit]).bit_count()
+            self._after_spec_rule[bit] |= after
 
     @property
     def clauses(self) -> set[str]:
-        """The clauses that were reached."""
+        """The rules that were reached."""
         return {one for index in self.reached for one in self.branches[index].clauses}
 
     @property
@@ -204,8 +203,8 @@ class ReferenceCoverage:
         return sorted(one for index, one in enumerate(self.branches) if index not in self.reached)
 
     @property
-    def missed_clauses(self) -> list[str]:
-        """The clauses that are cited only by branches that were never reached."""
+    def missed_spec_rules(self) -> list[str]:
+        """The rules that are cited only by branches that were never reached."""
         left = {one for branch in self.missed for one in branch.clauses} - self.clauses
         return sorted(left, key=lambda one: (one[:3], int(one[4:])))
 

@@ -50,7 +50,7 @@ class DetailedSimulation(Simulation):
     ) -> None:
         super().__init__(schedule, members, coverage)
         self.happenings: list[Happening] = []
-        self.world = self.run.begun
+        self.backend = self.run.begun
         """The state of the control plane, with the commands that led to it."""
         named = zip(self.setup.frontends, members, strict=True)
         self.nodes = {name: SimulatedFrontend(name, one) for name, one in named}
@@ -105,8 +105,8 @@ class DetailedSimulation(Simulation):
                     for each in steps[first_step:]
                 ]
             self._is_in_call = False
-            if self.run.departure and not self.run.events_until_departure:
-                self.run.events_until_departure = len(self.events) + 1
+            if self.run.mismatch and not self.run.events_until_mismatch:
+                self.run.events_until_mismatch = len(self.events) + 1
 
     def _install_and_note(
         self, install: Function, front: Frontend, read: PendingRead, *tell: object
@@ -127,7 +127,7 @@ class DetailedSimulation(Simulation):
         """
         self.flush_changes(is_in_call=False)
         copy = replace(view)
-        read = PlaneSnapshot(self.time, next(self._read_numbers), self.world, {**self.indexes})
+        read = PlaneSnapshot(self.time, next(self._read_numbers), self.backend, {**self.indexes})
         self._reads[id(copy)] = copy, read
         self.run.steps.append(read)
         return copy
@@ -151,9 +151,9 @@ class DetailedSimulation(Simulation):
         return happened
 
     def _log_command(self, applied: Applied) -> None:
-        """Record an applied command in `world`, and as a log entry of its vnode if it has one."""
+        """Record an applied command in `backend`, and as a log entry of its vnode if it has one."""
         command = applied.command
-        self.world = with_plane(self.world, applied.after, command, Millis(self.time))
+        self.backend = with_plane(self.backend, applied.after, command, Millis(self.time))
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
         vnode = None if topic is None else vnodes.route(applied.after, topic)
         if vnode is not None:

@@ -66,7 +66,7 @@ class Host(Protocol):
     run: run_types.SeedRun
     rules: Rules
     time: int
-    world: environment.Backend
+    backend: environment.Backend
     indexes: dict[Any, int]
     happenings: list[Happening]
 
@@ -110,7 +110,7 @@ class SimulatedFrontend:
         member, run, log = self.member, host.run, None
         self._abort_if_unsupported(run, op, args)
         if "view" in args and member.takes_logs:
-            args, log = args_and_view_log(args, read, host.world)
+            args, log = args_and_view_log(args, read, host.backend)
         if front is not self.given and self.shown is self.given is not None:
             # The cluster changed the frontend between two calls, so go on from that state.
             self.shown = front
@@ -146,7 +146,7 @@ class SimulatedFrontend:
                 run.known.add(key)
                 self._resume_judging(run, op, allowed_before, output)
             else:
-                run.departure = run_types.RunMismatch(step_index, self.name, op, mismatch)
+                run.mismatch = run_types.RunMismatch(step_index, self.name, op, mismatch)
         elif member.own and allowed_before and self.allowed:
             self.planned = planned_ranges(
                 op, args, allowed_before[0], self.allowed[0], self.planned
@@ -215,7 +215,7 @@ class SimulatedFrontend:
     def _record_crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
-        run.harm.append(run_types.ClientHarm("crash", mismatches.clause_of_call(op), said))
+        run.harm.append(run_types.ClientHarm("crash", mismatches.spec_rule_of_call(op), said))
         return AbortedError()
 
     def _frontend_after(
@@ -253,7 +253,7 @@ class SimulatedFrontend:
         op, comparison, mode = record.op, self.member.comparison, run.begun.mode
         fronts = [run.blank] if op == "open" else self.allowed
         self.allowed = []
-        if not fronts or run.departure:
+        if not fronts or run.mismatch:
             return None
         if op not in self.member.own and output.front and fronts[0] is record.before:
             self.allowed = [output.front]  # the reference itself has made the call
@@ -265,8 +265,8 @@ class SimulatedFrontend:
             for path, allowed, shown in differences(
                 comparison.visible_state(front), state, "state"
             ):
-                clause = mismatches.clause_of_state(op, path, mode)
-                return Mismatch(path, format_truncated(allowed), format_truncated(shown), clause)
+                rule_id = mismatches.spec_rule_of_state(op, path, mode)
+                return Mismatch(path, format_truncated(allowed), format_truncated(shown), rule_id)
             return None
 
         effects = [(each.effect, each.answer) for each in record.effects]
@@ -305,8 +305,8 @@ def args_and_view_log(
     that a caller has mixed from two reads (REP-2), so the current control plane replaces such a
     view.
     """
-    world = now if read is None else read.world
-    view, log = empty_unread_vnodes(world.authority, world.as_log, args.get("unreachable", ()))
+    backend = now if read is None else read.backend
+    view, log = empty_unread_vnodes(backend.authority, backend.as_log, args.get("unreachable", ()))
     if read is None:
         args = {**args, "view": view}
     return args, log
@@ -333,11 +333,11 @@ class ClusterEffects(PredictionEffects):
     def __init__(
         self, host: Host, view: View, functions: Callbacks, *, is_remote: bool = False
     ) -> None:
-        super().__init__(host.world, (), EPOCH)
+        super().__init__(host.backend, (), EPOCH)
         self._host, self._view, self._functions = host, view, functions
         self._is_remote = is_remote
         self.made: list[Exchanged] = []
-        self.authorities = [host.world.authority]
+        self.authorities = [host.backend.authority]
         """The control plane before the call, and after each of its commands."""
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> environment.Performed:
@@ -353,9 +353,9 @@ class ClusterEffects(PredictionEffects):
             (replied,) = (each for each in happened if isinstance(each, Replied))
             is_done = any(isinstance(each, Applied) for each in happened)
             topic = vnodes.topic_of(effect.command) if replied.is_answered else None
-            vnode = None if topic is None else vnodes.route(host.world.authority, topic)
+            vnode = None if topic is None else vnodes.route(host.backend.authority, topic)
             answer = environment.CommandAnswer(reply, self._view_change(replied))
-            self.authorities.append(host.world.authority)
+            self.authorities.append(host.backend.authority)
             brings_view = replied.is_answered and host.rules.bring is not view_with_own_command
             new_view = replied.came if brings_view else None
             exchange = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=new_view)
@@ -372,9 +372,9 @@ class ClusterEffects(PredictionEffects):
             got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
             exchange = Exchanged(effect, got)
         self.made.append(exchange)
-        self.world = host.world
-        self.exchanges.append(environment.RoundTrip(effect, exchange.answer, self.world))
-        return environment.Performed(self.world, exchange.answer, view)
+        self.backend = host.backend
+        self.exchanges.append(environment.RoundTrip(effect, exchange.answer, self.backend))
+        return environment.Performed(self.backend, exchange.answer, view)
 
     def _view_change(self, replied: Replied) -> environment.Coming:
         """Return what a command's reply does to the caller's view: keep, apply or replace.
@@ -384,10 +384,10 @@ class ClusterEffects(PredictionEffects):
         """
         if not replied.is_answered:
             return "keep"
-        if self._is_remote and self.world.mode == "raft":
+        if self._is_remote and self.backend.mode == "raft":
             return "apply"  # with REP-1 it fetches the topic itself
         is_own = self._host.rules.bring is view_with_own_command or (
-            self.world.mode == "raft"
+            self.backend.mode == "raft"
             and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)
         )
         return "apply" if is_own else environment.Installed(replied.came)

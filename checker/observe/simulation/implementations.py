@@ -232,7 +232,7 @@ class AdapterMember:
     def _answer(self, effects: Environment, message: Message) -> Message:
         """Execute a request of the adapter, and return the message that answers it."""
         if messages.is_fetch(message):
-            return messages.answer_fetch(message, effects.world, is_logged=self.takes_logs)
+            return messages.answer_fetch(message, effects.backend, is_logged=self.takes_logs)
         kind, effect = messages.read_effect(message)
         if isinstance(effect, environment.PolicyEffect):
             answer: object = effects.policy(effect.name)
@@ -243,7 +243,7 @@ class AdapterMember:
             and isinstance(answer, CommandAnswer)
             and isinstance(answer.view, Installed)
         ):
-            answer = CommandAnswer(answer.reply, Installed(effects.world.as_log))
+            answer = CommandAnswer(answer.reply, Installed(effects.backend.as_log))
         return messages.answer_message(message["id"], environment.ANSWERS[kind].encode(answer))
 
     def _ask_hashing(self, name: str, args: Mapping[str, Term]) -> Term:

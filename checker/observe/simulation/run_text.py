@@ -30,7 +30,7 @@ def run_lines(run: run_types.SeedRun, *, is_whole: bool = True) -> Iterator[str]
 
     The audit is included only if harm was found, and then only its writes and distinct reads.
     """
-    mismatch_index = -1 if run.departure is None else run.departure.step
+    mismatch_index = -1 if run.mismatch is None else run.mismatch.step
     is_in_audit, printed_pages, notes = False, set(), Clients(run).notes
     for index, step in enumerate(run.steps if is_whole else run.steps[: mismatch_index + 1]):
         if not is_in_audit or index <= mismatch_index:

@@ -24,7 +24,7 @@ class PlaneSnapshot(NamedTuple):
 
     time: int
     number: int
-    world: Backend
+    backend: Backend
     indexes: dict[VnodeId, int]
 
 
@@ -121,7 +121,7 @@ class ClientHarm(NamedTuple):
     It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
     """
     holes: tuple[str, ...] = ()
-    """The known holes of the protocol that the run had triggered, and that explain this harm."""
+    """The known bugs of the protocol that the run had triggered, and that explain this harm."""
 
 
 class ClientFacts(NamedTuple):
@@ -160,12 +160,12 @@ class SeedRun:
     """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
     events: list[Happened] = field(default_factory=list)
     """The run's events, in the form in which the invariants are checked on them."""
-    events_until_departure: int = 0
+    events_until_mismatch: int = 0
     """The number of events up to and including the one with the mismatch."""
     steps_until_move: int | None = None
     """The number of steps before a new vnode joined the ring, if one did."""
     triggered: dict[int, set[str]] = field(default_factory=dict)
-    """By an event's index, the known holes that its step has triggered, if there are any."""
+    """By an event's index, the known bugs that its step has triggered, if there are any."""
     seen: list[ClientFacts] = field(default_factory=list)
     """What clients saw at each step; `Clients` builds a client history from it."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
@@ -173,11 +173,11 @@ class SeedRun:
 
     Each comes with its last offset.
     """
-    departure: RunMismatch | None = None
+    mismatch: RunMismatch | None = None
     harm: list[ClientHarm] = field(default_factory=list)
     """The violations other than `isolated`, in order. The first may be the cause of the others."""
     isolated: list[ClientHarm] = field(default_factory=list)
-    """The violations that are explained by known holes which break no other invariant."""
+    """The violations that are explained by known bugs which break no other invariant."""
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that this run showed, each as its call and the field that differs."""
     unjudged: set[str] = field(default_factory=set)

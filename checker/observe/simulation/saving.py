@@ -42,26 +42,28 @@ def _case_of_steps(
     run: SeedRun, heading: Heading, played: Iterable[RunStep], *, has_replicas: bool
 ) -> CallCase:
     """Convert the `played` steps to a case, stopping at the first that it cannot express."""
-    world, ring = run.begun, run.begun.authority.ring
+    backend, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
     uses_policies = any(each.event.call == "bind_topic_policy" for each in run.events)
-    plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if uses_policies else {})
+    plane = Plane(
+        backend.mode, tokens, dict(sorted(backend.policies.items())) if uses_policies else {}
+    )
     transcript = Transcript(heading.name, plane, has_replicas=has_replicas, is_exact=True)
     with suppress(MalformedError):  # an implementation went its own way where it is free to
-        transcript.add_run(RunStep((), world.authority), [*played])
+        transcript.add_run(RunStep((), backend.authority), [*played])
     return transcript.as_case(heading)
 
 
-def _heading(run: SeedRun, about: str, clause: str) -> Heading:
+def _heading(run: SeedRun, about: str, rule_id: str) -> Heading:
     """Return the heading of the case file for a run."""
-    return Heading(f"cluster seed {run.schedule.seed}", about, (clause,))
+    return Heading(f"cluster seed {run.schedule.seed}", about, (rule_id,))
 
 
 def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     """Return a shrunk case on which `conform run` reproduces a run's mismatch, or None."""
-    assert run.departure is not None, "a run of holes has a case of its own"
-    found, bench = run.departure, member.bench()
-    *earlier, last = run.events[: run.events_until_departure]
+    assert run.mismatch is not None, "a run of holes has a case of its own"
+    found, bench = run.mismatch, member.bench()
+    *earlier, last = run.events[: run.events_until_mismatch]
     played = [
         RunStep([*_events_seen_by(found.node, each.event)], each.after.plane) for each in earlier
     ]
@@ -105,7 +107,7 @@ def _events_seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
                 yield OuterEvent("store_append", {**where, "records": sent.records})
 
 
-def case_of_hole(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | None]:
+def case_of_bug(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | None]:
     """Convert a run with harm but no mismatch to a case, which ends where an invariant breaks.
 
     Return the case, and the invariant that it breaks, if any. The case models each replica's copy

@@ -35,19 +35,19 @@ def play(
     members: Sequence[Member],
     coverage: ReferenceCoverage | None = None,
     *,
-    until_departure: bool = False,
+    until_mismatch: bool = False,
     needs_steps: bool = True,
 ) -> SeedRun:
     """Play a schedule with `members` as the frontends, and return the record of the run.
 
-    With `until_departure`, it stops at the first mismatch. Without `needs_steps`, a run of the
+    With `until_mismatch`, it stops at the first mismatch. Without `needs_steps`, a run of the
     reference alone records no steps, which is faster.
     """
     is_detailed = needs_steps or any(each.own for each in members)
     cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
     begun: list[Action] = []
     with blaming_rules(lambda: _failed_run(schedule.seed, begun)):
-        _play_actions(cluster, begun, until_departure=until_departure)
+        _play_actions(cluster, begun, until_mismatch=until_mismatch)
     cluster.close_down()
     return cluster.run
 
@@ -58,8 +58,8 @@ def _failed_run(seed: str, begun: Sequence[Action]) -> FailedRun:
     return FailedRun(f"`cluster --seed {seed}`", (*actions, "the cluster goes on"))
 
 
-def _play_actions(cluster: Simulation, begun: list[Action], *, until_departure: bool) -> None:
-    """Set up, run the actions, then audit; with `until_departure`, stop at the first mismatch.
+def _play_actions(cluster: Simulation, begun: list[Action], *, until_mismatch: bool) -> None:
+    """Set up, run the actions, then audit; with `until_mismatch`, stop at the first mismatch.
 
     Each action is added to `begun` as it begins.
     """
@@ -68,12 +68,12 @@ def _play_actions(cluster: Simulation, begun: list[Action], *, until_departure: 
     open_frontends(cluster)
     for action in run.schedule.actions:
         cluster.advance(action.at)
-        if until_departure and run.departure:
+        if until_mismatch and run.mismatch:
             return
         begun.append(action)
         cluster.begin(action)
     cluster.advance()
-    if not (until_departure and run.departure):
+    if not (until_mismatch and run.mismatch):
         run_audit(cluster)
 
 

@@ -17,7 +17,7 @@ from itertools import count
 from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.oracles import BLANK
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
@@ -39,12 +39,12 @@ from malachi_model.checker.model.malachi.cluster.state import (
     racks_named,
     segment_name,
 )
-from malachi_model.checker.model.malachi.cluster.stepping import configuration_of, initial_parts
+from malachi_model.checker.model.malachi.cluster.stepping import configuration_of, initial_variables
 from malachi_model.checker.model.malachi.guarantees.facts import (
+    BugTriggered,
     Checked,
     Consuming,
     Fact,
-    HoleOpened,
 )
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
@@ -114,8 +114,8 @@ KINDS: Mapping[str, str] = {
     "no_batch_goes_back_to_a_sealed_segment": "futile retry",
 }
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
-KNOWN = Tolerance(tuple((each.name, each.breaks) for each in CAUSES))
-"""All known holes of the protocol."""
+KNOWN = Tolerance(tuple((each.name, each.breaks) for each in PROTOCOL_BUGS))
+"""All known bugs of the protocol."""
 
 
 class QueueEntry(NamedTuple):
@@ -176,7 +176,7 @@ class Simulation(Traced):
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        *parts, history = initial_parts(setup)
+        *parts, history = initial_variables(setup)
         rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
         super().__init__(setup, rules, parts)
         if any(each.own for each in members):  # it may keep a repair with another state
@@ -302,8 +302,8 @@ class Simulation(Traced):
         self.late = []
         if self.callers.held:
             self._set_timers()
-        if holes := {each.name for each in self.facts if type(each) is HoleOpened}:
-            self.run.triggered |= dict.fromkeys(range(first_event, len(self.events)), holes)
+        if bugs := {each.name for each in self.facts if type(each) is BugTriggered}:
+            self.run.triggered |= dict.fromkeys(range(first_event, len(self.events)), bugs)
         self.judge(task.words, action.seed if action else 0, is_wrong=task.is_wrong)
 
     def _record_migrations(self, before: View) -> None:
@@ -441,17 +441,22 @@ class Simulation(Traced):
             self.note(f"this breaks {name}")
 
     def _add_harm(self, invariant: str, answers: Sequence[Answer], words: str) -> None:
-        """Record the first violation of a guarantee, with the known holes that explain it.
+        """Record the first violation of a guarantee, with the known bugs that explain it.
 
         One of `answers` breaks it, in the step that `words` describes.
         """
         triggered = self.history.holes
         harms = self.run.isolated if KNOWN.is_isolated(invariant, triggered) else self.run.harm
         if all(each.invariant != invariant for each in harms):
-            kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
+            kind, rule_id = (
+                KINDS.get(invariant, "wrong answer"),
+                clause_cited(INVARIANTS[invariant]),
+            )
             answer = next(each for each in answers if invariant in broken_invariants([each]))
             text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
             harms.append(
-                ClientHarm(kind, clause, text, invariant, KNOWN.holes_of(invariant, triggered))
+                ClientHarm(
+                    kind, rule_id, text, invariant, KNOWN.protocol_bugs_of(invariant, triggered)
+                )
             )
             self.note(f"this breaks {invariant}")

@@ -29,10 +29,10 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Dispatch, Roll, State
 
 SHAPE = "a_step_ends_in_a_state_of_the_assumed_shape"
-SHAPE_CLAUSE = "RNG-2"
+SHAPE_RULE_ID = "RNG-2"
 
 
-def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
+def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of variable
     """Return whether a state variable's new value has the form that the proof assumes of states."""
     match new:
         case _ if new is old:
@@ -54,20 +54,21 @@ def has_assumed_form(old: object, new: object) -> bool:  # noqa: PLR0911 - one f
             return True
 
 
-def _values_to_check(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
+def _values_to_check(variable: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
     """Return the values of a map, or nothing for a `LazyMap`, since no step has changed that."""
-    return () if isinstance(part, LazyMap) else part.values()
+    return () if isinstance(variable, LazyMap) else variable.values()
 
 
 def _frontend_has_assumed_form(old: Frontend, new: Frontend) -> bool:
     """Return whether a step left a frontend in the form that the start states assume."""
     kept = ("options", "journal", "durable", "closed")
     by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, *UNREAD, "view"})
-    parts = (getattr(new, name) for name in by_range)
+    state_variables = (getattr(new, name) for name in by_range)
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)
         and all(
-            isinstance(each, LazyMap | LazyRanges) or {*each} <= {variables.RANGE} for each in parts
+            isinstance(each, LazyMap | LazyRanges) or {*each} <= {variables.RANGE}
+            for each in state_variables
         )
         and (new.view is old.view or _view_has_assumed_form(new.view))
         and all(

@@ -193,10 +193,10 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
             asked=lambda: f"{budget} records from {cursor_pair(cursor)}",
             recovery=lambda: "is waited for",
         )
-        law = reading.a_range_whose_end_is_unknown_serves_no_page
+        invariant = reading.a_range_whose_end_is_unknown_serves_no_page
         seen = seen_by(front, reader.range_id)
         of_budget = claim(reading.an_empty_budget_is_refused, budget, answer)
-        claims = (of_budget, claim(law, seen, answer))
+        claims = (of_budget, claim(invariant, seen, answer))
         yield ProofStep("a page", before, before | lazy_answer_text(answer), claims)
 
     return consume_while_unrecovered
@@ -224,12 +224,12 @@ def whole_page_claims(asked: PageRead) -> Iterator[Claim]:
 def position_claims(asked: PageRead, place: StreamPosition) -> Iterator[Claim]:
     """Yield the invariants to prove about what a page of records holds at one offset, `place`."""
     passage = asked.passage_at(place)
-    for law in (
+    for invariant in (
         reading.a_page_delivers_what_is_stored_between_its_cursors,
         reading.a_page_lists_what_it_passed_and_is_no_longer_stored,
         reading.a_skip_covers_nothing_that_is_stored,
     ):
-        yield claim(law, passage)
+        yield claim(invariant, passage)
     counts = reading.a_skip_counts_each_offset_that_is_gone_once
     yield claim(counts, passage, place.source, place.offset, asked.is_gone(place))
 
@@ -309,9 +309,11 @@ NOT_OF_ONE_CALL = frozenset(
     }
 )
 """The invariants about reading that are not proved: they need whole runs, or real records."""
-LAWS = tuple(law for law in invariants_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
+INVARIANTS = tuple(
+    invariant for invariant in invariants_in(reading) if invariant.__name__ not in NOT_OF_ONE_CALL
+)
 """The invariants about reading that this module's obligations prove."""
-LAW_NAMES = frozenset(law.__name__ for law in LAWS)
+INVARIANT_NAMES = frozenset(invariant.__name__ for invariant in INVARIANTS)
 
 
 MOST = 1

@@ -33,20 +33,20 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
 )
 from malachi_model.checker.prove.documented import exact_pages, replicas, start_states
 from malachi_model.checker.prove.documented.proving import (
-    FRONT_LAWS,
-    LISTING_LAWS,
+    FRONT_INVARIANTS,
+    LISTING_INVARIANTS,
     Claim,
     Drawers,
     Obligation,
     ProofStep,
     call_claims,
     claim,
-    clause_of,
     frontend_claims,
     invariants_in,
     model_for,
     obligation_of,
     shape_claim,
+    spec_rule_of,
     steps_to_prove,
     view_subset_claim,
 )
@@ -117,12 +117,12 @@ def initial_obligation(rules: Rules, segments: int) -> Obligation:
     model = model_for(rules, segments)
 
     def claim_initial_state(_draw: Draw) -> Iterable[ProofStep]:
-        parts = model.initial
-        listed = topic_listing(cast("View", parts["control"]))
-        claims = [claim(law, listed) for law in LISTING_LAWS]
-        claims += frontend_claims(cast("Frontend", parts["f1"]), listed)
-        claims.append(shape_claim((None, parts["control"])))
-        yield ProofStep("nothing has happened", parts, parts, tuple(claims))
+        variables = model.initial
+        listed = topic_listing(cast("View", variables["control"]))
+        claims = [claim(invariant, listed) for invariant in LISTING_INVARIANTS]
+        claims += frontend_claims(cast("Frontend", variables["f1"]), listed)
+        claims.append(shape_claim((None, variables["control"])))
+        yield ProofStep("nothing has happened", variables, variables, tuple(claims))
 
     return claim_initial_state
 
@@ -143,25 +143,27 @@ def growth_obligation(drawer_of: Drawers) -> Obligation:
             return
         after = topic_listing(grown)
         what = draw.pick("what it does not touch", ("frontend", "message", "read", "copies"))
-        parts: dict[str, Hashable] = {"control": before}
+        variables: dict[str, Hashable] = {"control": before}
         if what == "frontend":
             front = drawer.any_frontend("f2", entries, floors=False)
-            parts["f2"] = front
+            variables["f2"] = front
             claims = list(frontend_claims(front, after))
         elif not entries:
             return
         elif what == "message":
             seq = draw.pick("the message is for", range(len(entries)))
             start = entries[seq].start_offset
-            law = supporting.a_message_names_its_segment_where_it_begins
-            claims = [claim(law, segment_of(seq), start, after)]
+            invariant = supporting.a_message_names_its_segment_where_it_begins
+            claims = [claim(invariant, segment_of(seq), start, after)]
         elif what == "read":
             read = drawer.any_earlier_view("f2.read", entries)
             claims = [view_subset_claim(read, after)]
         else:
             name, copies, claims = _copies_claims(draw, drawer, entries, after)
-            parts[name] = copies
-        yield ProofStep("the listing grows", parts, parts | {"control": grown}, tuple(claims))
+            variables[name] = copies
+        yield ProofStep(
+            "the listing grows", variables, variables | {"control": grown}, tuple(claims)
+        )
 
     return grow_any_listing
 
@@ -176,8 +178,8 @@ def _copies_claims(
     seq = draw.pick("the copies are of", range(len(entries)))
     copies = drawer.any_copies(f"s{seq}", entries[seq].start_offset, start_states.FORMS)
     stored = None if copies is None else stored_in(copies)
-    law = supporting.a_copy_begins_where_its_segment_is_listed
-    return f"s{seq}", copies, [claim(law, segment_of(seq), stored, after)]
+    invariant = supporting.a_copy_begins_where_its_segment_is_listed
+    return f"s{seq}", copies, [claim(invariant, segment_of(seq), stored, after)]
 
 
 def _any_grown_view(draw: Draw, entries: start_states.Entries, segments: int) -> View | None:
@@ -225,8 +227,8 @@ def replay_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
         before: dict[str, Hashable] = {"control": view, "f1": front, "f1.read": Reading(0, read)}
         calls = Recorder(rules)
         after = calls.install(front, read)
-        law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
-        claims = tuple(call_claims(calls, law))
+        invariant = refreshing.a_refresh_replays_what_was_commanded_since_the_read
+        claims = tuple(call_claims(calls, invariant))
         yield ProofStep("f1 installs what it read", before, before | {"f1": after}, claims)
 
     return install_with_any_journal
@@ -254,15 +256,15 @@ def overlap_obligation(drawer_of: Drawers) -> Obligation:
         places = range(len(entries))
         one_at = draw.pick("one batch is in", places)
         other_at = draw.pick("the other is in", [None, *(each for each in places if each > one_at)])
-        parts: dict[str, Hashable] = {"control": view}
-        batches = [_add_acknowledged_batch(drawer, "f1.1", entries, one_at, parts)]
+        variables: dict[str, Hashable] = {"control": view}
+        batches = [_add_acknowledged_batch(drawer, "f1.1", entries, one_at, variables)]
         if other_at is not None:
-            batches.append(_add_acknowledged_batch(drawer, "f2.1", entries, other_at, parts))
-        law = producing.acknowledged_records_lie_below_the_edge
-        claims = [claim(law, listed, batch) for batch in batches]
+            batches.append(_add_acknowledged_batch(drawer, "f2.1", entries, other_at, variables))
+        invariant = producing.acknowledged_records_lie_below_the_edge
+        claims = [claim(invariant, listed, batch) for batch in batches]
         if other_at is not None:
             claims.append(claim(supporting.no_offset_is_acknowledged_twice, *batches))
-        yield ProofStep("nothing happens", parts, parts, tuple(claims))
+        yield ProofStep("nothing happens", variables, variables, tuple(claims))
 
     return claim_no_overlap
 
@@ -272,15 +274,17 @@ def _add_acknowledged_batch(
     name: str,
     entries: start_states.Entries,
     place: int,
-    parts: dict[str, Hashable],
+    variables: dict[str, Hashable],
 ) -> Acknowledged:
-    """Add an arbitrary acknowledged batch and its segment's copies to `parts`; return the batch."""
+    """Add an arbitrary acknowledged batch and its segment's copies to `variables`;
+    return the batch.
+    """
     draw, start = drawer.draw, entries[place].start_offset
     listed = topic_listing(start_states.view_with_segments(entries))
     copies = drawer.any_copies(f"{name} in s{place}", start, start_states.FORMS)
     stored: Stored | None = None if copies is None else stored_in(copies)
     batch = drawer.any_acked_batch(name, segment_of(place), start)
-    parts |= {f"s{place}": copies, name: batch}
+    variables |= {f"s{place}": copies, name: batch}
     length = rolling.a_sealed_length_is_what_closing_answered
     lies = supporting.an_answered_batch_lies_in_every_copy_that_counts
     if drawer.assumes(length):
@@ -315,11 +319,11 @@ def timeout_obligation(rules: Rules, drawer_of: Drawers) -> Obligation:
     return claim_fence_timeouts
 
 
-LAWS: tuple[Judgement, ...] = (
-    *LISTING_LAWS,
-    *FRONT_LAWS,
+INVARIANTS: tuple[Judgement, ...] = (
+    *LISTING_INVARIANTS,
+    *FRONT_INVARIANTS,
     *invariants_in(supporting),
-    *exact_pages.LAWS,
+    *exact_pages.INVARIANTS,
     producing.acknowledged_records_lie_below_the_edge,
     rolling.a_fence_is_awaited_only_inside_its_window,
     rolling.a_sealed_length_is_what_closing_answered,
@@ -328,13 +332,13 @@ LAWS: tuple[Judgement, ...] = (
 """The invariants that the prover checks in addition to the model's own step invariants."""
 
 
-def invariant_clause(name: str) -> str:
-    """Return the clause id of an invariant that the prover checks."""
-    laws = {law.__name__: law for law in LAWS}
-    if name in laws:
-        return clause_of(laws[name])
+def invariant_spec_rule(name: str) -> str:
+    """Return the rule id of an invariant that the prover checks."""
+    invariants = {invariant.__name__: invariant for invariant in INVARIANTS}
+    if name in invariants:
+        return spec_rule_of(invariants[name])
     steps = model_for(REFERENCE, 1).step_laws
-    return next(law.clause for law in steps if law.name == name)
+    return next(invariant.clause for invariant in steps if invariant.name == name)
 
 
 @cache
@@ -342,5 +346,5 @@ def invariant_names() -> tuple[str, ...]:
     """Return the sorted names of all invariants that the prover checks."""
     model = model_for(REFERENCE, 1)
     rules = {step.rule_name for step in steps_to_prove(model)}
-    names = {law.name for law in model.step_laws if law.rule_names & rules}
-    return tuple(sorted(names | {law.__name__ for law in LAWS}))
+    names = {invariant.name for invariant in model.step_laws if invariant.rule_names & rules}
+    return tuple(sorted(names | {invariant.__name__ for invariant in INVARIANTS}))

@@ -3,16 +3,16 @@
 The invariants are those of `spec.laws` and `spec.laws.supporting`. If they hold initially, and each
 step preserves them all, they hold in every state of every run, however long.
 
-Each invariant concerns only a few parts of the state: the control plane's list of segments, one
-frontend, the copies of one segment, one message, or two batches. A step writes a few parts, and an
-invariant whose parts are all unchanged still holds. So it is enough to look at the parts that a
-step reads and writes, at the list of segments, and at any one untouched part that an invariant
-relates to a written one.
+Each invariant concerns only a few variables of the state: the control plane's list of segments, one
+frontend, the copies of one segment, one message, or two batches. A step writes a few variables, and
+an invariant whose variables are all unchanged still holds. So it is enough to look at the variables
+that a step reads and writes, at the list of segments, and at any one untouched variable that an
+invariant relates to a written one.
 
-If copies change, that untouched part is another batch or fence (see `add_other_message`). If the
-list of segments changes, it is any frontend, message, read or view. One invariant says that each
-step only lets the list grow, and the obligation `growth` (see `obligations`) shows that growth
-keeps those parts consistent with it.
+If copies change, that untouched variable is another batch or fence (see `add_other_message`). If
+the list of segments changes, it is any frontend, message, read or view. One invariant says that
+each step only lets the list grow, and the obligation `growth` (see `obligations`) shows that growth
+keeps those variables consistent with it.
 
 The numbers of frontends, batches and messages are unbounded, and all integers are unknowns. Only
 the number of segments of the range is bounded. A step that would exceed this bound is not covered,
@@ -38,7 +38,7 @@ from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants.bindings import bindings_of
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.invariants.queries import Queries
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     RANGE,
     Answered,
@@ -52,7 +52,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
 )
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.prove.documented import start_states
-from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_CLAUSE, has_assumed_form
+from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
@@ -76,18 +76,18 @@ class Claim:
     The invariant is not evaluated until `holds` is called.
     """
 
-    law: str
+    invariant: str
     clause: str
     holds: Callable[[], bool]
 
 
-LISTING_LAWS: tuple[Judgement, ...] = (
+LISTING_INVARIANTS: tuple[Judgement, ...] = (
     ranges.the_segments_of_a_range_tile_its_offsets,
     ranges.a_range_has_at_most_one_head,
     supporting.segments_are_numbered_without_a_gap,
     supporting.no_segment_ends_before_it_begins,
 )
-FRONT_LAWS: tuple[Judgement, ...] = (
+FRONT_INVARIANTS: tuple[Judgement, ...] = (
     supporting.a_frontend_names_segments_where_they_begin,
     supporting.a_frontend_skips_no_sequence,
     supporting.nobody_counts_before_the_first_segment,
@@ -96,26 +96,26 @@ FRONT_LAWS: tuple[Judgement, ...] = (
 
 
 def invariants_in(module: ModuleType) -> tuple[Judgement, ...]:
-    """Return a module's invariants: the functions whose docstring begins with a clause id."""
+    """Return a module's invariants: the functions whose docstring begins with a rule id."""
     own = (
         each for each in vars(module).values() if getattr(each, "__module__", "") == module.__name__
     )
     return tuple(each for each in own if isfunction(each) and (each.__doc__ or "").startswith("["))
 
 
-def clause_of(law: Judgement) -> str:
-    """Return the id of the clause that an invariant cites."""
-    return clause_cited(law)
+def spec_rule_of(invariant: Judgement) -> str:
+    """Return the id of the rule that an invariant cites."""
+    return clause_cited(invariant)
 
 
-def claim(law: Judgement, *shown: object) -> Claim:
+def claim(invariant: Judgement, *shown: object) -> Claim:
     """Return a `Claim`, to be proved later, that an invariant holds for these arguments."""
-    return Claim(law.__name__, clause_of(law), lambda: law(*shown))
+    return Claim(invariant.__name__, spec_rule_of(invariant), lambda: invariant(*shown))
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
     """Return the claim that each (old, new) change leaves a value in the form the proof assumes."""
-    return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(has_assumed_form(*each) for each in changes))
+    return Claim(SHAPE, SHAPE_RULE_ID, lambda: all(has_assumed_form(*each) for each in changes))
 
 
 def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
@@ -126,16 +126,20 @@ def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
         holds = partial(binding.holds_in, calls.events, Queries())
-        yield Claim(invariant.__name__, clause_of(invariant), holds)
+        yield Claim(invariant.__name__, spec_rule_of(invariant), holds)
 
 
 def step_claims(
-    step: Step, laws: tuple[StepLaw, ...], before: Parts, after: Parts
+    step: Step, invariants: tuple[StepLaw, ...], before: Parts, after: Parts
 ) -> Iterator[Claim]:
     """Yield a claim for each step invariant that applies to this step."""
-    for law in laws:
-        if step.rule_name in law.rule_names:
-            yield Claim(law.name, law.clause, _deferred_step_check(law, step, before, after))
+    for invariant in invariants:
+        if step.rule_name in invariant.rule_names:
+            yield Claim(
+                invariant.name,
+                invariant.clause,
+                _deferred_step_check(invariant, step, before, after),
+            )
 
 
 def offset_and_size_claims(
@@ -152,7 +156,9 @@ def offset_and_size_claims(
             yield claim(supporting.a_batch_is_planned_below_the_counter, sent.dispatch, seen)
         case "record" | "record unheard":
             fence = cast("Fence", before[step.reads[1]])
-            listings = (topic_listing(cast("View", parts["control"])) for parts in (before, after))
+            listings = (
+                topic_listing(cast("View", variables["control"])) for variables in (before, after)
+            )
             known, listed = listings
             yield claim(
                 supporting.a_recorded_seal_has_the_bytes_of_the_answer, known, fence.closing, listed
@@ -167,8 +173,8 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
     if "control" in step.writes:
         known = topic_listing(cast("View", before["control"]))
         yield claim(supporting.a_listing_only_grows, known, listed)
-        for law in LISTING_LAWS:
-            yield claim(law, listed)
+        for invariant in LISTING_INVARIANTS:
+            yield claim(invariant, listed)
     for name in step.writes:
         yield from _variable_claims(after[name], listed)
     for name, value in after.items():
@@ -177,36 +183,38 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
     yield from _message_claims(after)
 
 
-def all_state_claims(parts: Parts) -> Iterator[Claim]:
+def all_state_claims(variables: Parts) -> Iterator[Claim]:
     """Yield all state invariants that apply to a whole or partial state, as claims to prove."""
-    listed = topic_listing(cast("View", parts["control"]))
-    for law in LISTING_LAWS:
-        yield claim(law, listed)
-    for name, value in parts.items():
+    listed = topic_listing(cast("View", variables["control"]))
+    for invariant in LISTING_INVARIANTS:
+        yield claim(invariant, listed)
+    for name, value in variables.items():
         yield from _variable_claims(value, listed)
         if isinstance(value, Copies):
             yield from _copies_claims(int(name[1:]), value, listed)
         if batch := appended_offsets(value):
             yield claim(producing.acknowledged_records_lie_below_the_edge, listed, batch)
-    yield from _message_claims(parts)
+    yield from _message_claims(variables)
 
 
-def holds_in_state(law: str, parts: Parts) -> bool:
+def holds_in_state(invariant: str, variables: Parts) -> bool:
     """Return whether the named state invariant holds in a whole or partial state."""
-    return all(each.holds() for each in all_state_claims(parts) if each.law == law)
+    return all(each.holds() for each in all_state_claims(variables) if each.invariant == invariant)
 
 
-def violated_invariants(parts: Parts) -> tuple[str, ...]:
+def violated_invariants(variables: Parts) -> tuple[str, ...]:
     """Name the invariants that a state breaks. A state without a control plane is not checked."""
-    if "control" not in parts:
+    if "control" not in variables:
         return ()
-    return tuple(sorted({each.law for each in all_state_claims(parts) if not each.holds()}))
+    return tuple(
+        sorted({each.invariant for each in all_state_claims(variables) if not each.holds()})
+    )
 
 
 def _deferred_step_check(
-    law: StepLaw, step: Step, before: Parts, after: Parts
+    invariant: StepLaw, step: Step, before: Parts, after: Parts
 ) -> Callable[[], bool]:
-    return lambda: law.holds(step, before, after)
+    return lambda: invariant.holds(step, before, after)
 
 
 def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
@@ -215,11 +223,11 @@ def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
         case Frontend():
             yield from frontend_claims(value, listed)
         case Sent(dispatch) | Answered(dispatch):
-            law = supporting.a_message_names_its_segment_where_it_begins
-            yield claim(law, dispatch.segment_id, dispatch.base_offset, listed)
+            invariant = supporting.a_message_names_its_segment_where_it_begins
+            yield claim(invariant, dispatch.segment_id, dispatch.base_offset, listed)
         case Fence(roll):
-            law = supporting.a_message_names_its_segment_where_it_begins
-            yield claim(law, roll.segment_id, roll.start_offset, listed)
+            invariant = supporting.a_message_names_its_segment_where_it_begins
+            yield claim(invariant, roll.segment_id, roll.start_offset, listed)
         case Reading(_, View() as view):
             yield from view_claims(view)
             yield view_subset_claim(view, listed)
@@ -229,28 +237,34 @@ def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
 
 def frontend_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
     """Yield the invariants to prove about a frontend, given the control plane's segments."""
-    for law in FRONT_LAWS:
-        yield Claim(law.__name__, clause_of(law), _deferred_frontend_check(law, front, listed))
+    for invariant in FRONT_INVARIANTS:
+        yield Claim(
+            invariant.__name__,
+            spec_rule_of(invariant),
+            _deferred_frontend_check(invariant, front, listed),
+        )
     yield from view_claims(front.view)
 
 
 def _deferred_frontend_check(
-    law: Judgement, front: Frontend, listed: Listing
+    invariant: Judgement, front: Frontend, listed: Listing
 ) -> Callable[[], bool]:
-    return lambda: law(seen_by(front, RANGE), listed)
+    return lambda: invariant(seen_by(front, RANGE), listed)
 
 
 def view_claims(view: View) -> Iterator[Claim]:
     """Yield the claim that the segments in a view form a valid list of segments."""
-    law = supporting.a_view_is_a_listing_of_its_time
-    yield Claim(law.__name__, clause_of(law), lambda: law(topic_listing(view)))
+    invariant = supporting.a_view_is_a_listing_of_its_time
+    yield Claim(invariant.__name__, spec_rule_of(invariant), lambda: invariant(topic_listing(view)))
 
 
 def view_subset_claim(view: View, listed: Listing) -> Claim:
     """Return the claim that a view lists only what the control plane lists."""
-    law = supporting.a_view_lists_what_the_control_plane_does
+    invariant = supporting.a_view_lists_what_the_control_plane_does
     return Claim(
-        law.__name__, clause_of(law), lambda: supporting.is_of(topic_listing(view), listed)
+        invariant.__name__,
+        spec_rule_of(invariant),
+        lambda: supporting.is_of(topic_listing(view), listed),
     )
 
 
@@ -300,14 +314,14 @@ def appended_offsets(value: object) -> Acknowledged | None:
             return None
 
 
-def _has_copies(parts: Parts, batch: Acknowledged) -> bool:
+def _has_copies(variables: Parts, batch: Acknowledged) -> bool:
     """Return whether the state has a variable for the stored log of the batch's segment."""
-    return f"s{batch.segment_id.seq}" in parts
+    return f"s{batch.segment_id.seq}" in variables
 
 
-def _stored_copies(parts: Parts, place: int) -> Stored | None:
+def _stored_copies(variables: Parts, place: int) -> Stored | None:
     """Return what the replicas store of the segment numbered `place`; None if it has no copies."""
-    copies = parts.get(f"s{place}")
+    copies = variables.get(f"s{place}")
     return stored_in(copies) if isinstance(copies, Copies) else None
 
 
@@ -345,7 +359,7 @@ class StepCounterexample:
 class Attempt:
     """The proof result of one invariant for one obligation."""
 
-    law: str
+    invariant: str
     clause: str
     paths: int = 0
     seconds: float = 0.0
@@ -369,17 +383,19 @@ class ObligationResult:
     paths: int = 0
     seconds: float = 0.0
     unknown: str | None = None
-    laws: dict[str, Attempt] = field(default_factory=dict)
+    invariants: dict[str, Attempt] = field(default_factory=dict)
 
     @property
     def setup_seconds(self) -> float:
         """The seconds spent creating start states and taking the step, not checking invariants."""
-        return max(0.0, self.seconds - sum(law.seconds for law in self.laws.values()))
+        return max(
+            0.0, self.seconds - sum(invariant.seconds for invariant in self.invariants.values())
+        )
 
 
-def proof_settings(segments: int) -> World:
+def proof_settings(segments: int) -> ScopeSettings:
     """Return the settings of the proved model, with every step and fault that the proof covers."""
-    return World(
+    return ScopeSettings(
         batches=((1,), (1,)), segments=segments, refreshes=(1, 0), sweepers=("f1",), faults=1
     )
 
@@ -400,7 +416,7 @@ def steps_to_prove(model: Model) -> tuple[Step, ...]:
     return tuple(
         step
         for step in model.steps
-        if not any(part.startswith("f2") for part in step.reads)
+        if not any(variable.startswith("f2") for variable in step.reads)
         and step.rule_name in start_states.STATES_BEFORE
     )
 
@@ -418,8 +434,8 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
         if step.rule_name in {"plan", "open", "open unheard"}:
             batch = state.cast.any_records("batch")
             taken, size = start_states.step_with_records(step, (batch,)), encoded_size(batch)
-        before = dict(state.parts)
-        for outcome in taken.rule(*(before[part] for part in step.reads)):
+        before = dict(state.variables)
+        for outcome in taken.rule(*(before[variable] for variable in step.reads)):
             after = _state_after(before, step, outcome)
             claims = (
                 *step_claims(step, model.step_laws, before, after),
@@ -442,7 +458,7 @@ def _state_after(before: Parts, step: Step, outcome: Outcome) -> Parts:
 def prove_obligation(
     name: str,
     stage: Obligation,
-    is_wanted: Callable[[str], bool] = lambda _law: True,
+    is_wanted: Callable[[str], bool] = lambda _invariant: True,
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> ObligationResult:
@@ -463,8 +479,10 @@ def prove_obligation(
                 is_taken = is_taken or bool(path.outcome)
                 shapes.add(frozenset(path.picks.items()))
                 for claim in (each for taken in path.outcome for each in taken.claims):
-                    if is_wanted(claim.law):
-                        judged = worked.laws.setdefault(claim.law, Attempt(claim.law, claim.clause))
+                    if is_wanted(claim.invariant):
+                        judged = worked.invariants.setdefault(
+                            claim.invariant, Attempt(claim.invariant, claim.clause)
+                        )
                         _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:
             worked.unknown = str(error)
@@ -495,11 +513,13 @@ def _attempt_claim(
     judged.seconds += time.perf_counter() - started
 
 
-def replay_refuted(stage: Obligation, refuted: StepCounterexample, law: str) -> ProofStep:
-    """Replay a counterexample on concrete integers, and return the step that breaks `law`."""
+def replay_refuted(stage: Obligation, refuted: StepCounterexample, invariant: str) -> ProofStep:
+    """Replay a counterexample on concrete integers, and return the step that breaks `invariant`."""
     draw = ReplayedDraw(refuted.values, refuted.picks)
     with symbolic_lengths(), using_draw(draw):
         for taken in stage(draw):
-            if not all(claim.holds() for claim in taken.claims if claim.law == law):
+            if not all(claim.holds() for claim in taken.claims if claim.invariant == invariant):
                 return taken
-    raise AssertionError(f"{law} holds when its counterexample is replayed on concrete integers")
+    raise AssertionError(
+        f"{invariant} holds when its counterexample is replayed on concrete integers"
+    )

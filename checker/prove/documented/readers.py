@@ -510,12 +510,12 @@ def _describe_segment(held: StoredSegment) -> str:
     name = f"s{held.segment_id.seq}"
     if not held.is_listed:
         return f"{name} expired, held {held.start} to {held.start + held.count}"
-    parts = (
+    variables = (
         f"{each.count} from {each.first}{'' if each.is_in_slice else ' of other keys'}"
         for each in held.stretches
     )
     above = f", {held.beyond} above its edge" if held.beyond else ""
-    return f"{name} {held.segment.state.value}, holds {' and '.join(parts)}{above}"
+    return f"{name} {held.segment.state.value}, holds {' and '.join(variables)}{above}"
 
 
 def lazy_answer_text(answer: object) -> dict[str, LazyText]:

@@ -16,14 +16,14 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Sent
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.documented import proving
 from malachi_model.checker.prove.documented.exact_pages import PAGES
-from malachi_model.checker.prove.documented.obligations import invariant_clause, obligations
+from malachi_model.checker.prove.documented.obligations import invariant_spec_rule, obligations
 from malachi_model.checker.prove.documented.symbolic_search import search_all_integers
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.search.explore import Options, search
@@ -39,7 +39,7 @@ def rules_of(defect: str | None) -> Rules:
     """Return the rules with the named defect, or the reference's rules for None."""
     if defect is None:
         return REFERENCE
-    return with_changes(REFERENCE, FAULTS[defect].changes)
+    return with_changes(REFERENCE, DEFECTS_BY_NAME[defect].changes)
 
 
 def is_covered(defect: str) -> bool:
@@ -48,20 +48,22 @@ def is_covered(defect: str) -> bool:
     A defect in which a caller omits an action does not count. It breaks no single step, and shows
     only in whole runs.
     """
-    fault = FAULTS[defect]
-    world = settings_named(fault.scope)
-    if world is None or world.has_consumer:
-        return world is not None and not fault.changes.keys().isdisjoint(PAGES)
-    if world.orders or world.script is not None:
+    fault = DEFECTS_BY_NAME[defect]
+    settings = settings_named(fault.scope)
+    if settings is None or settings.has_consumer:
+        return settings is not None and not fault.changes.keys().isdisjoint(PAGES)
+    if settings.orders or settings.script is not None:
         return False
-    return not (world.is_reshaped or world.has_brokers or world.restarts or world.settles)
+    return not (
+        settings.is_reshaped or settings.has_brokers or settings.restarts or settings.settles
+    )
 
 
 class Refutation(NamedTuple):
     """Where the proof fails when a defect is switched on: the step and the invariant."""
 
     step: str
-    law: str
+    invariant: str
     segments: int = 1
     """The number of segments that is enough to catch the defect."""
 
@@ -84,9 +86,9 @@ def confirm_refutation(defect: str) -> Refutation | None:
     if known is None:
         return None
     stage = obligations(rules_of(defect), known.segments)[known.step]
-    judged = proving.prove_obligation(known.step, stage, {known.law}.__contains__).laws.get(
-        known.law
-    )
+    judged = proving.prove_obligation(
+        known.step, stage, {known.invariant}.__contains__
+    ).invariants.get(known.invariant)
     return known if judged is not None and judged.refuted is not None else None
 
 
@@ -114,7 +116,7 @@ class Reach:
 
     traces: Mapping[str, Trace]
     """For each invariant, a shortest run that breaks it."""
-    worlds: tuple[tuple[str, int], ...]
+    scopes: tuple[tuple[str, int], ...]
     """The name of each model searched, with the number of states in its longest search."""
     numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """For each invariant whose run was found symbolically, the concrete integers of that run."""
@@ -123,14 +125,14 @@ class Reach:
 class _ViolationSearch:
     """The state of an ongoing search for runs that break a set of invariants."""
 
-    def __init__(self, rules: Rules, laws: Collection[str]) -> None:
+    def __init__(self, rules: Rules, invariants: Collection[str]) -> None:
         self.rules = rules
-        self.left = set(laws)
+        self.left = set(invariants)
         self.traces: dict[str, Trace] = {}
         self.numbers: dict[str, Mapping[str, int]] = {}
-        self.worlds: list[tuple[str, int]] = []
+        self.scopes: list[tuple[str, int]] = []
 
-    def search_concrete(self, name: str, bounds: World, most: int) -> None:
+    def search_concrete(self, name: str, bounds: ScopeSettings, most: int) -> None:
         """Search a scope for runs that break the invariants which have no counterexample yet."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
@@ -142,9 +144,9 @@ class _ViolationSearch:
                     break
                 group.remove(self._record_trace(report.trace))
         if states:
-            self.worlds.append((name, states))
+            self.scopes.append((name, states))
 
-    def search_symbolic(self, name: str, bounds: World, most: int) -> None:
+    def search_symbolic(self, name: str, bounds: ScopeSettings, most: int) -> None:
         """Search like `search_concrete` with batches of any size, if the rules allow that."""
         states = 0
         with suppress(NotSymbolicError):
@@ -156,7 +158,7 @@ class _ViolationSearch:
                     break
                 self.numbers[self._record_trace(found.report.trace)] = found.numbers
         if states:
-            self.worlds.append((f"{name} with unknown integers", states))
+            self.scopes.append((f"{name} with unknown integers", states))
 
     def _record_trace(self, trace: Trace) -> str:
         """Store a trace and stop searching for its invariant; return the invariant's name."""
@@ -166,46 +168,52 @@ class _ViolationSearch:
 
 
 def search_violating_runs(
-    rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES
+    rules: Rules, invariants: Collection[str], segments: int, most: int = MOST_STATES
 ) -> Reach:
-    """Search several scopes for runs that break `laws`, with a limit of `most` states a search."""
-    reaching = _ViolationSearch(rules, laws)
-    worlds = tuple(scopes_to_search(segments))
-    for name, bounds in worlds:
+    """Search several scopes for runs that break `invariants`,
+    with a limit of `most` states a search.
+    """
+    reaching = _ViolationSearch(rules, invariants)
+    scopes = tuple(scopes_to_search(segments))
+    for name, bounds in scopes:
         reaching.search_concrete(name, bounds, most)
-    for name, bounds in worlds:
+    for name, bounds in scopes:
         reaching.search_symbolic(name, bounds, min(most, MOST_SYMBOLIC))
-    return Reach(reaching.traces, tuple(reaching.worlds), reaching.numbers)
+    return Reach(reaching.traces, tuple(reaching.scopes), reaching.numbers)
 
 
-def scopes_to_search(segments: int) -> Iterator[tuple[str, World]]:
+def scopes_to_search(segments: int) -> Iterator[tuple[str, ScopeSettings]]:
     """Yield the name and settings of each scope to search for a counterexample."""
     names = ("faults", "roll", "race", "age")
     yield from ((name, settings_by_name()[name]) for name in names)
     yield "prove", proving.proof_settings(segments)
 
 
-def model_checking_only(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
-    """Return the model of a scope, reduced to checking only the invariants `laws`.
+def model_checking_only(
+    name: str, bounds: ScopeSettings, rules: Rules, invariants: Collection[str]
+) -> Model:
+    """Return the model of a scope, reduced to checking only `invariants`.
 
     Its frontends keep a journal of their commands only if all of these invariants need it.
     """
     model = build_model(name, bounds, rules)
-    parts = dict(model.initial)
-    if not OF_JOURNALS.issuperset(laws):
-        parts = {name: _without_journal(value) for name, value in parts.items()}
-    own = {law.name for law in model.laws} | {law.name for law in model.step_laws}
-    every = [law for law in sorted(laws) if law not in own]
-    names = tuple(parts)
+    variables = dict(model.initial)
+    if not OF_JOURNALS.issuperset(invariants):
+        variables = {name: _without_journal(value) for name, value in variables.items()}
+    own = {invariant.name for invariant in model.laws} | {
+        invariant.name for invariant in model.step_laws
+    }
+    every = [invariant for invariant in sorted(invariants) if invariant not in own]
+    names = tuple(variables)
     return replace(
         model,
-        initial=parts,
+        initial=variables,
         laws=(
-            *(law for law in model.laws if law.name in laws),
+            *(invariant for invariant in model.laws if invariant.name in invariants),
             *(_state_invariant(each, names) for each in every if each not in STEPS_ONLY),
         ),
         step_laws=(
-            *(law for law in model.step_laws if law.name in laws),
+            *(invariant for invariant in model.step_laws if invariant.name in invariants),
             *(_step_invariant(each) for each in every if each in STEPS_ONLY),
         ),
         goals=(),
@@ -217,28 +225,28 @@ def _without_journal(value: Hashable) -> Hashable:
     return replace(value, journal=None) if isinstance(value, Frontend) else value
 
 
-def _state_invariant(name: str, parts: tuple[str, ...]) -> Law:
-    """Wrap the prover's named state invariant as a `Law` that reads the variables `parts`."""
+def _state_invariant(name: str, variables: tuple[str, ...]) -> Law:
+    """Wrap the prover's named state invariant as a `Law` that reads `variables`."""
 
     def holds(*values: Hashable) -> bool:
-        return proving.holds_in_state(name, dict(zip(parts, values, strict=True)))
+        return proving.holds_in_state(name, dict(zip(variables, values, strict=True)))
 
-    return Law(name, invariant_clause(name), in_words(name), parts, holds)
+    return Law(name, invariant_spec_rule(name), in_words(name), variables, holds)
 
 
 def _step_invariant(name: str) -> StepLaw:
     """Wrap the prover's named step invariant as a `StepLaw` of plans, seals and failovers."""
     rules = {"plan", "open", "record", "record unheard", "fail over"}
     holds = partial(_holds_in_step, name)
-    return StepLaw(name, invariant_clause(name), in_words(name), frozenset(rules), holds)
+    return StepLaw(name, invariant_spec_rule(name), in_words(name), frozenset(rules), holds)
 
 
-def _holds_in_step(law: str, step: Step, before: Parts, after: Parts) -> bool:
-    """Return whether all claims of the invariant `law` hold for one step that was taken."""
+def _holds_in_step(invariant: str, step: Step, before: Parts, after: Parts) -> bool:
+    """Return whether all claims of `invariant` hold for one step that was taken."""
     claims = [*proving.offset_and_size_claims(step, before, after, _sent_batch_bytes(step, after))]
     if "control" in step.writes:
         claims += proving.state_claims(step, before, after)
-    return all(each.holds() for each in claims if each.law == law)
+    return all(each.holds() for each in claims if each.invariant == invariant)
 
 
 def _sent_batch_bytes(step: Step, after: Parts) -> ByteSize:

@@ -86,11 +86,13 @@ def quorum_obligation(rules: Rules) -> Obligation:
             counting = after.update({b: log for b, log in before.items() if log.fenced})
             first = Offset(reply.last - count + 1)
             placed = Acknowledged(SEGMENT, first, reply.last, _as_one_run(batch))
-            law = supporting.an_answered_batch_lies_in_every_copy_that_counts
+            invariant = supporting.an_answered_batch_lies_in_every_copy_that_counts
             two = _as_two_logs(counting)
-            parts = {"s0": two, "f1.1": placed}
-            claims = (claim(law, placed, stored_in(two)),)
-            yield ProofStep("a batch is acknowledged", {"s0": _as_two_logs(before)}, parts, claims)
+            variables = {"s0": two, "f1.1": placed}
+            claims = (claim(invariant, placed, stored_in(two)),)
+            yield ProofStep(
+                "a batch is acknowledged", {"s0": _as_two_logs(before)}, variables, claims
+            )
 
     return append_to_any_copies
 
@@ -111,10 +113,10 @@ def failover_obligation(rules: Rules) -> Obligation:
         for command in rules.failover_plan(metadata, BROKERS, heard, now, ((SEGMENT, failed),)):
             view, _ = rules.command(view, command)
         batch = Acknowledged(SEGMENT, last, last, cast("Any", (run_of(1, RECORD_OVERHEAD, 0),)))
-        parts = {"control": before, "s0": _as_two_logs(copies), "f1.1": batch}
+        variables = {"control": before, "s0": _as_two_logs(copies), "f1.1": batch}
         claims = (
             claim(producing.acknowledged_records_lie_below_the_edge, topic_listing(view), batch),
         )
-        yield ProofStep("a failover seals s0", parts, parts | {"control": view}, claims)
+        yield ProofStep("a failover seals s0", variables, variables | {"control": view}, claims)
 
     return fail_over_any_copies

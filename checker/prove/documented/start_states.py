@@ -125,13 +125,13 @@ class StateDrawer:
     without: frozenset[str] = frozenset()
     """The names of the invariants that the state need not satisfy: see `TAKEN_OUT`."""
 
-    def assumes(self, law: Judgement) -> bool:
+    def assumes(self, invariant: Judgement) -> bool:
         """Return whether the generated state must satisfy this invariant."""
-        return law.__name__ not in self.without
+        return invariant.__name__ not in self.without
 
-    def known_or_any_offset(self, name: str, known: Offset, law: Judgement) -> Offset:
-        """Return the offset `known` if the proof assumes the invariant `law`, else any offset."""
-        return known if self.assumes(law) else Offset(active_draw().integer(name))
+    def known_or_any_offset(self, name: str, known: Offset, invariant: Judgement) -> Offset:
+        """Return the offset `known` if the proof assumes `invariant`, else any offset."""
+        return known if self.assumes(invariant) else Offset(active_draw().integer(name))
 
     def any_control_plane(self) -> View:
         """Return an arbitrary control plane in which only the last segment may be unsealed."""
@@ -145,8 +145,8 @@ class StateDrawer:
             entries.append(entry)
             if entry.length is not None:
                 edge = Offset(start + entry.length)
-                law = ranges.the_segments_of_a_range_tile_its_offsets
-                start = self.known_or_any_offset(f"s{seq + 1}.start", edge, law)
+                invariant = ranges.the_segments_of_a_range_tile_its_offsets
+                start = self.known_or_any_offset(f"s{seq + 1}.start", edge, invariant)
         return view_with_segments(entries)
 
     def _any_segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
@@ -189,8 +189,8 @@ class StateDrawer:
 
         Its length is arbitrary unless the proof assumes that views agree with the control plane.
         """
-        law = supporting.a_view_lists_what_the_control_plane_does
-        if entry.length is None or self.assumes(law):
+        invariant = supporting.a_view_lists_what_the_control_plane_does
+        if entry.length is None or self.assumes(invariant):
             return entry
         return replace(entry, length=Count(active_draw().integer(f"{name} lists s{seq}.length", 0)))
 
@@ -228,8 +228,8 @@ class StateDrawer:
         if form is None:
             return None
         primary, majority = form
-        law = supporting.a_copy_begins_where_its_segment_is_listed
-        begin = self.known_or_any_offset(f"{name} begins", start, law)
+        invariant = supporting.a_copy_begins_where_its_segment_is_listed
+        begin = self.known_or_any_offset(f"{name} begins", start, invariant)
         of_primary = self._any_log(f"{name}.primary", begin, is_closed=primary)
         return Copies(of_primary, self._any_log(f"{name}.majority", begin, is_closed=majority))
 
@@ -239,8 +239,8 @@ class StateDrawer:
         if not is_closed:
             return log
         size = ByteSize(self.draw.integer(f"{name}.closed.bytes"))
-        law = supporting.a_latch_names_the_end_of_its_log
-        end = self.known_or_any_offset(f"{name}.closed", Offset(start + run.count), law)
+        invariant = supporting.a_latch_names_the_end_of_its_log
+        end = self.known_or_any_offset(f"{name}.closed", Offset(start + run.count), invariant)
         return replace(log, latch=Latch(end, size))
 
     def any_records(self, name: str, at_least: int = 1) -> AnyRun:
@@ -299,13 +299,15 @@ class StateDrawer:
 
         The reply's end is arbitrary unless the proof assumes that replies agree with latches.
         """
-        law = supporting.an_answered_fence_tells_the_latch_of_its_primary
-        return Closed(self.known_or_any_offset(f"{name}.answered", latch.end, law), latch.byte_size)
+        invariant = supporting.an_answered_fence_tells_the_latch_of_its_primary
+        return Closed(
+            self.known_or_any_offset(f"{name}.answered", latch.end, invariant), latch.byte_size
+        )
 
     def _start_in_message(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
         """Return a segment's listed start, or a new unknown if a message may have it wrong."""
-        law = supporting.a_message_names_its_segment_where_it_begins
-        return self.known_or_any_offset(name, entries[segment_id.seq].start_offset, law)
+        invariant = supporting.a_message_names_its_segment_where_it_begins
+        return self.known_or_any_offset(name, entries[segment_id.seq].start_offset, invariant)
 
 
 @dataclass(frozen=True, slots=True)
@@ -325,8 +327,8 @@ class _FrontendFields:
         """Return an arbitrary value of the frontend's offset counter, or None if it has none."""
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
-        law = supporting.nobody_counts_before_the_first_segment
-        if not self.entries and self.cast.assumes(law):
+        invariant = supporting.nobody_counts_before_the_first_segment
+        if not self.entries and self.cast.assumes(invariant):
             return Offset(0)
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
@@ -345,8 +347,8 @@ class _FrontendFields:
     def _listed_or_any_start(self, what: str, seq: int) -> Offset:
         """Return a segment's listed start, or a new unknown if the frontend may have it wrong."""
         known = self.entries[seq].start_offset
-        law = supporting.a_frontend_names_segments_where_they_begin
-        return self.cast.known_or_any_offset(f"{self.name}.{what}.start", known, law)
+        invariant = supporting.a_frontend_names_segments_where_they_begin
+        return self.cast.known_or_any_offset(f"{self.name}.{what}.start", known, invariant)
 
     def _pick_segment(self, draw: Draw, verb: str) -> SegmentId | None:
         """Pick any listed segment's id, or None; `verb` names the choice."""
@@ -415,11 +417,11 @@ CLOSED_AT_THE_PRIMARY = ((True, False), (True, True))
 
 def segment_number_of(step: Step) -> int | None:
     """Return the sequence number of the segment that a step concerns, or None."""
-    for part in (*step.reads, *step.writes):
-        if part.startswith("s") and part[1:].isdigit():
-            return int(part[1:])
-        if "/s" in part:
-            return int(part.partition("/s")[2])
+    for variable in (*step.reads, *step.writes):
+        if variable.startswith("s") and variable[1:].isdigit():
+            return int(variable[1:])
+        if "/s" in variable:
+            return int(variable.partition("/s")[2])
     return None
 
 
@@ -437,9 +439,9 @@ class StepState:
         self.view = self.cast.any_control_plane()
         self.entries: Entries = listed_segments(self.view)
         self.listing: Listing = topic_listing(self.view)
-        self.parts: DrawnParts = {"control": self.view}
+        self.variables: DrawnParts = {"control": self.view}
         if "faults" in step.reads:
-            self.parts["faults"] = 1
+            self.variables["faults"] = 1
 
     @property
     def name(self) -> str:
@@ -448,7 +450,7 @@ class StepState:
 
     def add_frontend(self, *, floors: bool = False) -> None:
         """Add a symbolic frontend; with `floors`, its next segment number is concrete."""
-        self.parts[self.name] = self.cast.any_frontend(self.name, self.entries, floors=floors)
+        self.variables[self.name] = self.cast.any_frontend(self.name, self.entries, floors=floors)
 
     def segment_seq(self) -> int:
         """Return the sequence number of the segment that the step concerns.
@@ -469,21 +471,21 @@ class StepState:
     def add_fence(self, place: int, closed: Closed | None = None) -> None:
         """Add a fence of a segment to the state, with the reply `closed` if it has one."""
         fence = self.cast.any_fence("f1", segment_of(place), self.entries, closed)
-        self.parts[f"f1/s{place}"] = fence
+        self.variables[f"f1/s{place}"] = fence
 
     def add_copies(self, place: int, forms: object = FORMS) -> Copies | None:
         """Add arbitrary copies of segment `place` to the state. Return them, or None if absent."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
-        law = rolling.a_sealed_length_is_what_closing_answered
-        is_kept = self.cast.assumes(law)
+        invariant = rolling.a_sealed_length_is_what_closing_answered
+        is_kept = self.cast.assumes(invariant)
         if is_kept and entry.state is State.SEALED:
             known = tuple(form for form in known if form not in {None, OPEN})
         copies = self.cast.any_copies(name, entry.start_offset, known)
         stored = None if copies is None else stored_in(copies)
         if is_kept:
-            self.draw.assume(lambda: law(self.listing, segment_of(place), stored))
-        self.parts[name] = copies
+            self.draw.assume(lambda: invariant(self.listing, segment_of(place), stored))
+        self.variables[name] = copies
         return copies
 
     def add_other_message(self, place: int, copies: Copies | None) -> None:
@@ -501,17 +503,17 @@ class StepState:
             start = self.entries[place].start_offset
             batch = self.cast.any_acked_batch("f2.1", segment_of(place), start)
             stored = stored_in(copies)
-            law = supporting.an_answered_batch_lies_in_every_copy_that_counts
-            if self.cast.assumes(law):
-                self.draw.assume(lambda: law(batch, stored))
-            self.parts["f2.1"] = batch
+            invariant = supporting.an_answered_batch_lies_in_every_copy_that_counts
+            if self.cast.assumes(invariant):
+                self.draw.assume(lambda: invariant(batch, stored))
+            self.variables["f2.1"] = batch
         if kind == "refusal" and copies is not None and copies.primary.latch is not None:
             dispatch = self.cast.any_batch("f2.1", segment_of(place), self.entries)
             refusal = Sealed(copies.primary.latch.end)
-            self.parts["f2.1"] = Answered(dispatch, refusal, is_again=False)
+            self.variables["f2.1"] = Answered(dispatch, refusal, is_again=False)
         if kind == "fence" and copies is not None and copies.primary.latch is not None:
             closed = self.cast.fence_reply("f2", copies.primary.latch)
-            self.parts[f"f2/s{place}"] = self.cast.any_fence(
+            self.variables[f"f2/s{place}"] = self.cast.any_fence(
                 "f2", segment_of(place), self.entries, closed
             )
 
@@ -523,25 +525,27 @@ def _draw_before_plan(state: StepState) -> None:
     and it starts from a subset of these states.
     """
     state.add_frontend(floors=True)
-    state.parts["f1.1"] = None
+    state.variables["f1.1"] = None
 
 
 def _draw_before_batch_reply(state: StepState) -> None:
     """Add to `state` an arbitrary frontend, and a batch whose answer is on its way."""
-    state.parts["f1.1"] = state.cast.any_answered_batch("f1.1", state.pick_segment(), state.entries)
+    state.variables["f1.1"] = state.cast.any_answered_batch(
+        "f1.1", state.pick_segment(), state.entries
+    )
     state.add_frontend()
 
 
 def _draw_before_batch_loss(state: StepState) -> None:
     """Add to `state` an arbitrary frontend, and a batch that it has sent."""
-    state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", state.pick_segment(), state.entries)
+    state.variables["f1.1"] = state.cast.any_sent_batch("f1.1", state.pick_segment(), state.entries)
     state.add_frontend()
 
 
 def _draw_before_append(state: StepState) -> None:
     """Add to `state` an arbitrary sent batch, its segment's copies and another message."""
     place = state.segment_seq()
-    state.parts["f1.1"] = state.cast.any_sent_batch("f1.1", segment_of(place), state.entries)
+    state.variables["f1.1"] = state.cast.any_sent_batch("f1.1", segment_of(place), state.entries)
     state.add_other_message(place, state.add_copies(place))
 
 
@@ -554,7 +558,7 @@ def _draw_before_fence_arrives(state: StepState) -> None:
 def _draw_before_fence_sent(state: StepState) -> None:
     """Add to `state` an arbitrary frontend that has no fence under way for the step's segment."""
     state.add_frontend()
-    state.parts[f"f1/s{state.segment_seq()}"] = None
+    state.variables[f"f1/s{state.segment_seq()}"] = None
 
 
 def _draw_before_fence_fault(state: StepState) -> None:
@@ -582,13 +586,13 @@ def _draw_before_failover(state: StepState) -> None:
 
 def _draw_before_view_read(state: StepState) -> None:
     """Set up `state` for a read of the control plane: f1 has one refresh left."""
-    state.parts["f1.read"] = Reading(1)
+    state.variables["f1.read"] = Reading(1)
 
 
 def _draw_before_view_install(state: StepState) -> None:
     """Add to `state` an arbitrary frontend, and an earlier view that it has read."""
     state.add_frontend()
-    state.parts["f1.read"] = Reading(0, state.cast.any_earlier_view("f1.read", state.entries))
+    state.variables["f1.read"] = Reading(0, state.cast.any_earlier_view("f1.read", state.entries))
 
 
 def _draw_before_recovery(state: StepState) -> None:
@@ -597,14 +601,14 @@ def _draw_before_recovery(state: StepState) -> None:
     Raises StepDisabledError if the frontend knows no segment.
     """
     state.add_frontend()
-    state.parts["f1.read"] = Reading(0, is_recovering=True)
-    front = cast("Frontend", state.parts["f1"])
+    state.variables["f1.read"] = Reading(0, is_recovering=True)
+    front = cast("Frontend", state.variables["f1"])
     last = len(listed_segments(front.view)) - 1 if state.entries else -1
     if last < 0:
         raise StepDisabledError
-    for part in state.step.reads:
-        if part.startswith("s") and part[1:].isdigit():
-            state.parts[part] = None
+    for variable in state.step.reads:
+        if variable.startswith("s") and variable[1:].isdigit():
+            state.variables[variable] = None
     state.add_copies(last, (None, OPEN, (True, False)))
 
 

@@ -31,7 +31,13 @@ from malachi_model.checker.prove.engine.regions import (
 )
 from malachi_model.checker.search import breadth_first, evaluation, tables
 from malachi_model.checker.search.model import Law, Model, Outcome, StepLaw
-from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
+from malachi_model.checker.search.report import (
+    InvariantReport,
+    Limits,
+    Report,
+    Trace,
+    collector_paused,
+)
 from malachi_model.checker.search.traces import confirm_violation, trace_of_moves
 from malachi_model.checker.support.errors import InternalError, ModelError
 
@@ -52,7 +58,7 @@ class RegionViolation(NamedTuple):
     region: int
     step: int
     number: int
-    law: int
+    invariant: int
 
 
 class StepResults(NamedTuple):
@@ -60,7 +66,7 @@ class StepResults(NamedTuple):
 
     step: int
     changes: tuple[RegionOutcome, ...]
-    breaches: tuple[RegionViolation, ...]
+    violations: tuple[RegionViolation, ...]
     raised: tuple[tuple[int, Exception], ...]
 
 
@@ -93,7 +99,7 @@ class RegionTables(tables.Tables):
             return None
         self.rule_calls += 1
         changes: list[RegionOutcome] = []
-        breaches: list[RegionViolation] = []
+        violations: list[RegionViolation] = []
         raised: list[tuple[int, Exception]] = []
         for way in self.ways.paths_of(
             lambda: self._intern_written_values(index, tables.run_rule(step, arguments))
@@ -103,10 +109,10 @@ class RegionTables(tables.Tables):
                 continue
             for number, written in enumerate(way.outcome):
                 changes.append(RegionOutcome(way.region, written))
-                breaches += self._step_violations(index, given, way.region, number, written)
+                violations += self._step_violations(index, given, way.region, number, written)
         if not changes and not raised:
             return None
-        return StepResults(index, tuple(changes), tuple(breaches), tuple(raised))
+        return StepResults(index, tuple(changes), tuple(violations), tuple(raised))
 
     def regions_where(
         self, run: Callable[[], bool], region: int = EVERYWHERE, *, answer: bool
@@ -139,10 +145,10 @@ class RegionTables(tables.Tables):
         step = self.model.steps[index]
         values = self.values_of(self.step_writes[index], written)
         after = {**before, **dict(zip(step.writes, values, strict=True))}
-        for place, law in self._step_laws[index]:
+        for place, invariant in self._step_invariants[index]:
 
-            def holds(law: StepLaw = law) -> bool:
-                return tables.step_invariant_holds(law, step, before, after)
+            def holds(invariant: StepLaw = invariant) -> bool:
+                return tables.step_invariant_holds(invariant, step, before, after)
 
             for broken in self.regions_where(holds, region, answer=False):
                 yield RegionViolation(broken, index, number, place)
@@ -192,8 +198,8 @@ class Witness(NamedTuple):
     ordinal: int
     """The index of the violating state, or of the state before the violating step."""
     region: int
-    law: int
-    breach: RegionViolation | None
+    invariant: int
+    violation: RegionViolation | None
 
 
 Regioned = tuple[int, ...]
@@ -226,7 +232,10 @@ class RegionSearch(breadth_first.Search):
         self.covered = 0
         """The number of symbolic states dropped because visited states covered all their values."""
         self.found: Witness | None = None
-        self._laws = [Predicate(learned, law.reads, law.holds, wanted=False) for law in model.laws]
+        self._invariants = [
+            Predicate(learned, invariant.reads, invariant.holds, wanted=False)
+            for invariant in model.laws
+        ]
         self._goals = [
             Predicate(learned, each.reads, each.reached, wanted=True) for each in model.goals
         ]
@@ -245,17 +254,17 @@ class RegionSearch(breadth_first.Search):
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
             Witness(start + answer[0], answer[1], place, None)
-            for place, law in enumerate(self._laws)
-            if (answer := law.first_match(layer, inside)) is not None
+            for place, invariant in enumerate(self._invariants)
+            if (answer := invariant.first_match(layer, inside)) is not None
         ]
         first = min(broken, default=None, key=lambda each: each[0])
         if first is not None and (
             self.found is None or self.parents[first.ordinal] < self.found.ordinal
         ):
             self.found = first
-        for question in self.judges.open_goals():
+        for question in self.evaluation.open_goals():
             if self._goals[question].first_match(layer, inside) is not None:
-                self.judges.mark_reached(question)
+                self.evaluation.mark_reached(question)
         return self.found is not None
 
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
@@ -263,9 +272,9 @@ class RegionSearch(breadth_first.Search):
         row, inside = self.rows[ordinal], self.inside[ordinal]
         entries: Entries = self.successors.outcomes_in(row, inherited, origin)
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
-        for step, changes, breaches, raised in filter(None, entries):
-            if breaches or raised:
-                self._record_first_violation(ordinal, inside, breaches, raised)
+        for step, changes, violations, raised in filter(None, entries):
+            if violations or raised:
+                self._record_first_violation(ordinal, inside, violations, raised)
             for region, ids in changes:
                 behind = met(inside, region) if region else inside
                 if behind == NOWHERE:
@@ -302,7 +311,7 @@ class RegionSearch(breadth_first.Search):
         self,
         ordinal: int,
         inside: int,
-        breaches: tuple[RegionViolation, ...],
+        violations: tuple[RegionViolation, ...],
         raised: tuple[tuple[int, Exception], ...],
     ) -> None:
         """Record a step's violation that is possible in region `inside`, unless one is known.
@@ -312,10 +321,10 @@ class RegionSearch(breadth_first.Search):
         for region, error in raised:
             if self.regions.intersect(inside, region) != NOWHERE:
                 raise error
-        for breach in breaches:
-            region = self.regions.intersect(inside, breach.region)
+        for violation in violations:
+            region = self.regions.intersect(inside, violation.region)
             if region != NOWHERE and self.found is None:
-                self.found = Witness(ordinal, region, breach.law, breach)
+                self.found = Witness(ordinal, region, violation.invariant, violation)
 
     def build_report(self, trace: Trace | None) -> Report:
         """Record the violation that was found, if any, and build the report of the search.
@@ -323,21 +332,25 @@ class RegionSearch(breadth_first.Search):
         It omits the number of inputs checked per invariant, since each symbolic state represents
         many.
         """
-        if self.found is not None and self.found.breach is None:
-            self.judges.violations = {self.found.law: self.found.ordinal}
-        elif self.found is not None and self.found.breach is not None:
-            step, number = self.found.breach.step, self.found.breach.number
-            self.tables.breaches.append(tables.StepViolation(step, (), number, self.found.law))
+        if self.found is not None and self.found.violation is None:
+            self.evaluation.violations = {self.found.invariant: self.found.ordinal}
+        elif self.found is not None and self.found.violation is not None:
+            step, number = self.found.violation.step, self.found.violation.number
+            self.tables.violations.append(
+                tables.StepViolation(step, (), number, self.found.invariant)
+            )
         report = evaluation.finish_and_report(
             self.tables,
-            self.judges,
+            self.evaluation,
             evaluation.SearchSize(len(self.rows), self.transitions, self.depth),
             engine=self.engine,
             limits=self.limits,
             stopped_by=self.stopped_by,
             trace=trace,
         )
-        return replace(report, laws=tuple(replace(law, cases=None) for law in report.laws))
+        return replace(
+            report, laws=tuple(replace(invariant, cases=None) for invariant in report.laws)
+        )
 
 
 MOST_BYTES = 1 << 20
@@ -345,20 +358,22 @@ MOST_BYTES = 1 << 20
 
 
 def concrete_trace(
-    search: RegionSearch, world: AnySizes, found: Witness
+    search: RegionSearch, any_sizes: AnySizes, found: Witness
 ) -> tuple[Trace, Mapping[str, int]]:
     """Return a violation as a concrete trace, with the integers chosen for its unknowns."""
     searched = search.tables.model
     broken: Law | StepLaw = (
-        searched.laws[found.law] if found.breach is None else searched.step_laws[found.law]
+        searched.laws[found.invariant]
+        if found.violation is None
+        else searched.step_laws[found.invariant]
     )
     values = search.regions.smallest_values(found.region)
-    is_large = sum(values[f"{slot}.bytes"] for slot in world.unknowns.slots) > MOST_BYTES
-    model = world.with_values(values, is_counted=is_large)
+    is_large = sum(values[f"{slot}.bytes"] for slot in any_sizes.unknowns.slots) > MOST_BYTES
+    model = any_sizes.with_values(values, is_counted=is_large)
     counting: AbstractContextManager[None] = symbolic_batches() if is_large else nullcontext()
-    law = LawReport(broken.name, broken.clause, broken.sentence, "broken")
+    invariant = InvariantReport(broken.name, broken.clause, broken.sentence, "broken")
     with counting:
-        trace = trace_of_moves(model, moves_of(search, found), law)
+        trace = trace_of_moves(model, moves_of(search, found), invariant)
         confirm_violation(model, trace, broken)
     return trace, dict(sorted(values.items()))
 
@@ -367,8 +382,8 @@ def moves_of(search: RegionSearch, found: Witness) -> Iterator[tables.Choice]:
     """Yield each step on the path to a violation, with the index of the outcome taken."""
     for before, after in pairwise(search.path_indices(found.ordinal)):
         yield _move_between(search, before, after)
-    if found.breach is not None:
-        yield found.breach.step, found.breach.number
+    if found.violation is not None:
+        yield found.violation.step, found.violation.number
 
 
 def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choice:
@@ -419,15 +434,15 @@ def search_all_integers(
         raise ModelError(
             f"{model.name} has progress goals or dead ends, which a symbolic search cannot check"
         )
-    world = symbolic_model(model)
-    regions = Regions(world.unknowns.domain())
+    any_sizes = symbolic_model(model)
+    regions = Regions(any_sizes.unknowns.domain())
     limits = limits or Limits()
     limits.memory = memory
     with symbolic_batches(), collector_paused():
-        search = RegionSearch(world.with_unknowns(), regions, limits)
+        search = RegionSearch(any_sizes.with_unknowns(), regions, limits)
         search.run()
     trace, numbers = (
-        (None, {}) if search.found is None else concrete_trace(search, world, search.found)
+        (None, {}) if search.found is None else concrete_trace(search, any_sizes, search.found)
     )
     report = search.build_report(trace)
     return SymbolicResult(

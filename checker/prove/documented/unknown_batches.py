@@ -225,16 +225,16 @@ def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
     )
 
 
-def symbolic_bounds(world: AnySizes) -> Mapping[str, str]:
+def symbolic_bounds(any_sizes: AnySizes) -> Mapping[str, str]:
     """Return a description of each bound that remains in the symbolic model."""
-    each = ", ".join(world.unknowns.slots)
+    each = ", ".join(any_sizes.unknowns.slots)
     said = "at any number of bytes from 1 on"
-    if not world.unknowns.is_rolled:
+    if not any_sizes.unknowns.is_rolled:
         said = "none: more bytes than all batches have fill a segment"
     batches = (
         f"{each}: each of any number of records from 1 on, each of {LEAST_BYTES} bytes or more"
     )
-    return {**world.plain.bounds, "batches": batches, "size roll": said}
+    return {**any_sizes.plain.bounds, "batches": batches, "size roll": said}
 
 
 def _with_threshold(value: Hashable, threshold: ByteSize) -> Hashable:
@@ -338,7 +338,7 @@ def _call_uncached(remembering: IdentityCached[..., object], *values: object) ->
 def symbolic_scope(scope: Scope) -> Scope:
     """Return a copy of a scope that displays logs by batch, and expects no size or findings."""
 
-    def show(parts: Parts) -> Parts:
-        return scope.show({name: collapse_batches(value) for name, value in parts.items()})
+    def show(variables: Parts) -> Parts:
+        return scope.show({name: collapse_batches(value) for name, value in variables.items()})
 
     return replace(scope, size=None, findings=(), show=show)

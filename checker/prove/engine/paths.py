@@ -244,21 +244,21 @@ class Explorer(Draw):
             found = [
                 (path.condition, path.witness) for path in self.branches(holds) if path.outcome
             ]
-            clauses = tuple(condition for condition, _ in found)
-            frames = 1 if clauses and all(clauses) else 0
-            self._turns.append(_Decision(None, 0, 1, frames=frames, clauses=clauses))
+            rule_ids = tuple(condition for condition, _ in found)
+            frames = 1 if rule_ids and all(rule_ids) else 0
+            self._turns.append(_Decision(None, 0, 1, frames=frames, clauses=rule_ids))
             if frames:
-                self.solver.push(*clauses)
+                self.solver.push(*rule_ids)
                 self.witness = dict(found[0][1])
-        clauses = self._turns[self._sofar.position].clauses
+        rule_ids = self._turns[self._sofar.position].clauses
         self._sofar.position += 1
-        if not clauses:
+        if not rule_ids:
             raise ExcludedError("an assumption does not hold on this path")
-        if len(clauses) == 1:
-            for atom in clauses[0]:
+        if len(rule_ids) == 1:
+            for atom in rule_ids[0]:
                 self._facts.learn(atom)
-        if all(clauses):
-            self._sofar.assumed.append(clauses)
+        if all(rule_ids):
+            self._sofar.assumed.append(rule_ids)
 
     def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
         """Yield the paths of `run` under the current path's constraints, which stay unchanged."""

@@ -22,7 +22,7 @@ _CACHE_IGNORES = ("SolverCache", "QueryWriter", "Solver")  # the key has their t
 Values = dict[str, int]
 """An assignment of integers to unknowns; a missing unknown is 0."""
 Clause = tuple[Atom, ...]
-"""Constraints that must all hold (a conjunction). This is not a clause of the specification."""
+"""Constraints that must all hold (a conjunction). This is not a rule of the specification."""
 
 
 _DEFINED = re.compile(r"\(define-fun (?:([^\s|]+)|\|([^|]*)\|) \(\) Int\s+(?:\(- (\d+)\)|(\d+))\)")
@@ -108,7 +108,7 @@ class Solver:
     def push(self, *alternatives: Clause) -> None:
         """Assert that at least one of the given sets of constraints holds, until `pop`."""
         names = frozenset(
-            name for clause in alternatives for atom in clause for name, _ in atom.parts
+            name for atoms in alternatives for atom in atoms for name, _ in atom.parts
         )
         for name in names:
             self._places[name].append(len(self._frames))
@@ -185,11 +185,11 @@ class Solver:
             self._solver.pop()
 
     def _disjunction(self, alternatives: Sequence[Clause]) -> z3.BoolRef:
-        clauses = [self._conjunction(clause) for clause in alternatives]
-        return clauses[0] if len(clauses) == 1 else z3.Or(clauses)
+        spec_rules = [self._conjunction(atoms) for atoms in alternatives]
+        return spec_rules[0] if len(spec_rules) == 1 else z3.Or(spec_rules)
 
-    def _conjunction(self, clause: Clause) -> z3.BoolRef:
-        formulas = [self._answers.formula(atom) for atom in clause]
+    def _conjunction(self, atoms: Clause) -> z3.BoolRef:
+        formulas = [self._answers.formula(atom) for atom in atoms]
         return formulas[0] if len(formulas) == 1 else z3.And(formulas)
 
 

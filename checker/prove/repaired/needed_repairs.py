@@ -5,10 +5,10 @@ from typing import NamedTuple
 
 
 class RepairNeed(NamedTuple):
-    """Why the durability proof needs one repair: the hole it closes, and the steps that need it."""
+    """Why the durability proof needs one repair: the bug it closes, and the steps that need it."""
 
-    hole: str
-    """The name of the hole that the repair closes, as the command `findings` prints it."""
+    protocol_bug: str
+    """The name of the bug that the repair closes, as the command `findings` prints it."""
     steps: tuple[str, ...]
     """The names of the proof steps that fail if only this repair is left out."""
 

@@ -107,7 +107,7 @@ def _recording_calls(ran: set[str]) -> Iterator[None]:
 class _StepResults:
     """The results collected so far for one step of the durability proof."""
 
-    judge: ClaimSolver
+    solver: ClaimSolver
     paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
     """For each condition of the invariant, on how many execution paths it was checked."""
     refuted: dict[Part, Plain] = field(default_factory=dict)
@@ -121,14 +121,14 @@ class _StepResults:
         scene, error = path.outcome
         facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
-            if self.unknown is None and self.judge.counterexample(facts, [False]):
+            if self.unknown is None and self.solver.counterexample(facts, [False]):
                 self.unknown = f"the reference cannot run on unknown values: {error}"
             return
         if error is not None:
             scene.require(False)
         if scene.claims and scene.has_effect and not self.is_taken:
             example = facts if scene.example is None else dict.fromkeys(map(smtlib, scene.example))
-            self.is_taken = self.judge.counterexample(example, [False]) is not None
+            self.is_taken = self.solver.counterexample(example, [False]) is not None
         for part in dict(scene.claims):
             self.paths[part] += 1
         if self._next_counterexample(facts, scene) is not None:
@@ -139,7 +139,7 @@ class _StepResults:
     def _next_counterexample(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
         """Return values that break a claim whose condition is not yet refuted, or None."""
         left = (claim for part, claim in scene.claims if part not in self.refuted)
-        return self.judge.counterexample(facts, left)
+        return self.solver.counterexample(facts, left)
 
     def _record_counterexamples(
         self, label: str, path: CodePath[Any], facts: dict[str, None]
@@ -236,7 +236,9 @@ def prove_step(
     if unknown is None and not judged.is_taken:
         unknown = "no state takes this step, so nothing is proved of it"
     seconds = time.process_time() - started
-    law = partial(_condition_json, judged, unknown, judging / max(1, sum(judged.paths.values())))
+    invariant = partial(
+        _condition_json, judged, unknown, judging / max(1, sum(judged.paths.values()))
+    )
     return {
         "step": name,
         "shapes": len(shapes),
@@ -244,7 +246,7 @@ def prove_step(
         "seconds": round(seconds, 3),
         "drawing": round(max(0.0, seconds - judging), 3),
         "unknown": unknown,
-        "laws": [*map(law, judged.paths)],
+        "laws": [*map(invariant, judged.paths)],
         "functions": sorted(ran),
     }
 

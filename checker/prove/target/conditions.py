@@ -32,7 +32,7 @@ class Claim(NamedTuple):
 
 @cache
 def condition_of(function: Callable[..., Formula]) -> Condition:
-    """Return the condition that a function states. Its docstring begins with a clause."""
+    """Return the condition that a function states. Its docstring begins with a rule."""
     sentence = (function.__doc__ or "").splitlines()[0].partition("] ")[2]
     return Condition(function.__name__, clause_cited(function), sentence)
 
@@ -43,7 +43,7 @@ def claim(function: Callable[..., Formula], *values: object) -> Claim:
 
 
 # For each kind of message, the rule that a report cites when the message's guarantee fails.
-_SENT_BY_CLAUSE = {
+_SENT_BY_SPEC_RULE = {
     "Append": "TGT-38",
     "Replicate": "TGT-6",
     "Holds": "TGT-7",
@@ -73,5 +73,5 @@ def guarantee_of(kind: type) -> Condition:
     words = re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower()  # SendTail becomes send_tail
     sentence = f"{kind.__name__} guarantees: {sentence_of(kind)}"
     # For a kind that the table lacks, cite the rule of the main theorem.
-    clause = _SENT_BY_CLAUSE.get(kind.__name__, "TGT-8")
-    return Condition(f"the_guarantee_of_{words}", clause, sentence)
+    rule_id = _SENT_BY_SPEC_RULE.get(kind.__name__, "TGT-8")
+    return Condition(f"the_guarantee_of_{words}", rule_id, sentence)

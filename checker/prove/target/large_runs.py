@@ -18,11 +18,11 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.target.invariants import answer_invariants, listing_invariants
 from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
-from malachi_model.checker.model.target.invariants.invariant_checker import Judge
+from malachi_model.checker.model.target.invariants.invariant_checker import InvariantChecker
 from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.wording import step_text
 from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver
 from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic, Roles
@@ -74,7 +74,7 @@ class Run:
         self.steps = 0
         self.latest = deque[Played](maxlen=SHOWN_STEPS)
         """The last few steps, for the report."""
-        self.breach: Breach | None = None
+        self.violation: Violation | None = None
         """The violation of an invariant that has ended the run, if there was one."""
         self._request_numbers = count(1)
         self.form_cluster()
@@ -84,7 +84,7 @@ class Run:
         disks = tuple(Disk(Broker(f"b{n + 1}"), 0) for n in range(replicas))
         topic = OldTopic(NAME, next_offset=first, next_segment=first)
         self.network = Network(Layout(Settings(disks, replicas), topics=(topic,)), self.roles)
-        self.judge = Judge(self.network)
+        self.checker = InvariantChecker(self.network)
 
     def ask(self, operation: Operation, number: int | None = None) -> None:
         """Let client p1 send a request to frontend f1, and deliver messages until none is left.
@@ -122,9 +122,9 @@ class Run:
         played = self.network.do(action)
         self.steps += 1
         self.latest.append(played)
-        for breach in self.judge.observe(played):
-            if breach.invariant in ON_RECORDS:
-                self.breach = breach
+        for violation in self.checker.observe(played):
+            if violation.invariant in ON_RECORDS:
+                self.violation = violation
                 raise _EndError
 
 
@@ -216,17 +216,17 @@ def refute_by_runs(timeout: float = 300.0, roles: Roles = Roles()) -> dict[str, 
         # A role that raises has crashed, which the theorem allows. The proof stays undecided.
         with suppress(Exception):
             dimension.play(run, size)
-        if run.breach is not None:
+        if run.violation is not None:
             what = f"a run with {dimension.words.format(size)}"
             latest = enumerate(run.latest, run.steps - len(run.latest) + 1)
             steps = [f"{number:,}. {step_text(played)}" for number, played in latest]
-            result = refuted_by_a_run(LARGE_RUNS, what, run.breach, steps)
+            result = refuted_by_a_run(LARGE_RUNS, what, run.violation, steps)
             break
     return {**result, "seconds": round(time.process_time() - started, 3)}
 
 
 def refuted_by_a_run(
-    name: str, what: str, breach: Breach, lines: Iterable[str]
+    name: str, what: str, violation: Violation, lines: Iterable[str]
 ) -> dict[str, object]:
     """Return, as JSON, the result that a run breaks one of the invariants `ON_RECORDS`.
 
@@ -234,12 +234,12 @@ def refuted_by_a_run(
     describes the run in a few words, and `lines` show its steps, or the last of them.
     """
     # An invariant's docstring begins like "[TGT-8, TGT-9] A sentence". Take the first rule's id.
-    stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[breach.invariant].__doc__ or "")
+    stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[violation.invariant].__doc__ or "")
     assert stated is not None, "an invariant's docstring begins with its clauses"
-    clause, sentence = stated.groups()
-    law = {
-        "law": breach.invariant,
-        "clause": clause,
+    rule_id, sentence = stated.groups()
+    invariant = {
+        "law": violation.invariant,
+        "clause": rule_id,
         "verdict": "refuted",
         "paths": 0,
         "seconds": 0.0,
@@ -248,11 +248,11 @@ def refuted_by_a_run(
             "label": f"{what}: {sentence}",
             "before": [cut_middle(each, LONGEST_LINE) for each in lines],
             "changes": [],
-            "after": [cut_middle(breach.harm, LONGEST_LINE)],
+            "after": [cut_middle(violation.harm, LONGEST_LINE)],
             "excluded_by": [],
             "picks": {},
             "values": {},
         },
     }
     empty_result = crashed_result(name)
-    return {**empty_result, "unknown": None, "laws": [law]}
+    return {**empty_result, "unknown": None, "laws": [invariant]}

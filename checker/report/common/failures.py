@@ -5,7 +5,7 @@ from textwrap import fill
 
 from malachi_model.checker.model.malachi.guarantees import harm
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.report import LawReport, Trace
+from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import clauses
 
@@ -33,14 +33,16 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
     return f"The {'shortest ' * is_shortest}run{which} has {count}, in {scope.name}:"
 
 
-def broken_lines(scope: Scope, law: LawReport, harm_done: str) -> Iterator[str]:
+def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> Iterator[str]:
     """Yield the lines that name a broken invariant, with its sentence and the harm."""
-    yield f"broken: {law.name} [{law.clause}]"
-    sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    # The clause of a promise is only one way to keep it.
-    is_promise = scope.is_target or law.name in harm.INVARIANTS
+    yield f"broken: {invariant.name} [{invariant.clause}]"
+    sentence = next(
+        (each.sentence for each in clauses() if each.id == invariant.clause), invariant.sentence
+    )
+    # The rule of a promise is only one way to keep it.
+    is_promise = scope.is_target or invariant.name in harm.INVARIANTS
     yield wrap_sentence(
-        f"Violated property: {law.sentence}" if is_promise else f"Rule: {sentence}", "  "
+        f"Violated property: {invariant.sentence}" if is_promise else f"Rule: {sentence}", "  "
     )
     yield wrap_sentence(f"Harm: {harm_done}", "  ")
 

@@ -1,4 +1,4 @@
-"""Ranks clauses by the harm that a violation can do."""
+"""Ranks rules by the harm that a violation can do."""
 
 from collections.abc import Mapping
 from enum import IntEnum
@@ -40,13 +40,13 @@ STAKES = {
 
 
 @cache
-def severity_of(clause_id: str) -> Severity:
-    """Return the worst harm that violating a clause can do.
+def severity_of(rule_id: str) -> Severity:
+    """Return the worst harm that violating a rule can do.
 
-    It is the worst among the properties of `spec/properties.md` that depend on the clause.
+    It is the worst among the properties of `spec/properties.md` that depend on the rule.
     """
     try:
-        named = clause_of(clause_id).properties
+        named = clause_of(rule_id).properties
     except KeyError:
         return Severity.NONE
     found = [harm for harm, listed in PROPERTIES.items() if set(listed) & set(named)]

@@ -1,4 +1,4 @@
-"""Finds the code, the invariants and the tests that cite each clause."""
+"""Finds the code, the invariants and the tests that cite each rule."""
 
 import ast
 import re
@@ -21,11 +21,11 @@ APART = frozenset(
     (
         # What is wrong on purpose, or is no part of the protocol.
         *("assumptions.py", "freedoms.py", "trial_fixes.py"),
-        # What judges, and what chooses the worlds that are judged.
+        # What judges, and what chooses the scopes that are judged.
         *("goals.py", "judging.py", "moving.py", "progress.py", "scopes.py"),
     )
 )
-"""Modules in `SCOPED` that never count as implementing a clause, even if they cite one."""
+"""Modules in `SCOPED` that never count as implementing a rule, even if they cite one."""
 OVERLAY = "An overlay: "
 """The docstring prefix that marks a function as a change of the protocol that fixes a finding."""
 
@@ -46,7 +46,7 @@ class SourcePlace:
 
 
 Cited = Mapping[str, tuple[SourcePlace, ...]]
-"""Maps each clause id to the source locations that cite it, ordered by module."""
+"""Maps each rule id to the source locations that cite it, ordered by module."""
 
 
 class NoCheckoutError(CommandError):
@@ -65,12 +65,12 @@ def require_checkout(what: str, root: Path = ROOT) -> None:
 
 
 @cache
-def implementers(clause: str) -> tuple[SourcePlace, ...]:
-    """Return the source locations of the functions that implement a clause.
+def implementers(rule_id: str) -> tuple[SourcePlace, ...]:
+    """Return the source locations of the functions that implement a rule.
 
     These are the functions of the reference or, if there are none, those in `SCOPED`.
     """
-    cited = gather_citations(ROOT, _modules_with(clause, "reference", *SCOPED)).get(clause, ())
+    cited = gather_citations(ROOT, _modules_with(rule_id, "reference", *SCOPED)).get(rule_id, ())
     places = [place for place in cited if place.line > 1 and is_implementer(place)]
     own = tuple(place for place in places if place.file.startswith("reference/"))
     return own or tuple(places)
@@ -108,20 +108,20 @@ def _invariant_places() -> Mapping[str, SourcePlace]:
 
 
 @cache
-def code_by_clause(root: Path = ROOT) -> Cited:
-    """Map each clause to the functions that implement it, the reference's first."""
+def code_by_spec_rule(root: Path = ROOT) -> Cited:
+    """Map each rule to the functions that implement it, the reference's first."""
     pages = (page for folder in ("reference", *SCOPED) for page in python_files(root, folder))
     return filter_citations(is_implementer, gather_citations(root, pages))
 
 
-def invariants_by_clause(root: Path = ROOT) -> Cited:
-    """Map each clause to the invariants that check it, those of the target protocol included."""
+def invariants_by_spec_rule(root: Path = ROOT) -> Cited:
+    """Map each rule to the invariants that check it, those of the target protocol included."""
     of_target = sorted(root.glob("checker/model/target/invariants/*_invariants.py"))
     return gather_citations(root, (*python_files(root, "spec/laws"), *of_target))
 
 
-def citing_tests_by_clause(root: Path = ROOT) -> Cited:
-    """Map each clause to the tests that cite it."""
+def citing_tests_by_spec_rule(root: Path = ROOT) -> Cited:
+    """Map each rule to the tests that cite it."""
     pages = python_files(root, "tests")
     return filter_citations(
         lambda place: place.function.startswith("test_"), gather_citations(root, pages)
@@ -129,7 +129,7 @@ def citing_tests_by_clause(root: Path = ROOT) -> Cited:
 
 
 def is_implementer(place: SourcePlace) -> bool:
-    """Return whether a function counts as implementing the clauses that it cites.
+    """Return whether a function counts as implementing the rules that it cites.
 
     Code that only checks, or that differs from the protocol on purpose, does not count.
     """
@@ -139,7 +139,7 @@ def is_implementer(place: SourcePlace) -> bool:
 
 
 def filter_citations(wanted: Callable[[SourcePlace], bool], cited: Cited) -> Cited:
-    """Filter the citations by a predicate, and drop the clause ids that have none left."""
+    """Filter the citations by a predicate, and drop the rule ids that have none left."""
     kept = {each: tuple(filter(wanted, places)) for each, places in cited.items()}
     return {each: places for each, places in kept.items() if places}
 
@@ -155,7 +155,7 @@ def relative_path(page: Path, root: Path) -> str:
 
 
 def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
-    """Map each clause id to the source locations in the given modules that cite it."""
+    """Map each rule id to the source locations in the given modules that cite it."""
     found: defaultdict[str, list[SourcePlace]] = defaultdict(list)
     for page in pages:
         for place, ids in citations_in_file(page, relative_path(page, root)):
@@ -166,7 +166,7 @@ def gather_citations(root: Path, pages: Iterable[Path]) -> Cited:
 
 @cache
 def citations_in_file(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[str, ...]], ...]:
-    """Return the file's module, classes and functions that cite clauses, each with the ids."""
+    """Return the file's module, classes and functions that cite rules, each with the ids."""
     return tuple(
         (place, ids)
         for place, ids in _definitions_with_ids(page.read_text("utf-8-sig"), file)
@@ -175,33 +175,33 @@ def citations_in_file(page: Path, file: str) -> tuple[tuple[SourcePlace, tuple[s
 
 
 def _definitions_with_ids(source: str, file: str) -> Iterator[tuple[SourcePlace, tuple[str, ...]]]:
-    """Yield a module and its definitions with the clause ids they cite, if the file has any id."""
+    """Yield a module and its definitions with the rule ids they cite, if the file has any id."""
     if not ID.search(source):
         return
     lines, tree = source.splitlines(), ast.parse(source)
     doc = ast.get_docstring(tree) or ""
-    yield SourcePlace(file, 1, Path(file).stem, first_paragraph(doc)), _unique_clause_ids(doc)
+    yield SourcePlace(file, 1, Path(file).stem, first_paragraph(doc)), _unique_rule_ids(doc)
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             doc = ast.get_docstring(node) or ""
             body = "\n".join(lines[node.lineno - 1 : node.end_lineno])
             kept = "" if isinstance(node, ast.ClassDef) else " ".join(KEEPS.findall(body))
             place = SourcePlace(file, node.lineno, node.name, first_paragraph(doc))
-            yield place, _unique_clause_ids(f"{doc} {kept}")
+            yield place, _unique_rule_ids(f"{doc} {kept}")
 
 
-def _unique_clause_ids(text: str) -> tuple[str, ...]:
+def _unique_rule_ids(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(ID.findall(text)))
 
 
 def first_paragraph(doc: str) -> str:
-    """Return a docstring's first paragraph on one line, without its first clause tag."""
+    """Return a docstring's first paragraph on one line, without its first rule tag."""
     said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())
     return CITED.sub("", said, count=1).strip()
 
 
 def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
-    """Map every clause id that is cited in the project to one file that cites it."""
+    """Map every rule id that is cited in the project to one file that cites it."""
     found: dict[str, str] = {}
     for folder in FOLDERS:
         for page in sorted((root / folder).rglob("*")):

@@ -1,9 +1,9 @@
-"""Looks up a name in the specification: a chapter, a clause, a function or a reply.
+"""Looks up a name in the specification: a chapter, a rule, a function or a reply.
 
-An option, or another word that clauses mark up as a name, leads to those clauses. A glossary noun
-leads to its definition. Any other word leads to the clauses whose title or sentence contains it in
+An option, or another word that rules mark up as a name, leads to those rules. A glossary noun
+leads to its definition. Any other word leads to the rules whose title or sentence contains it in
 any form, with title matches first. Several words are searched for together, and also in the reasons
-of clauses.
+of rules.
 """
 
 import re
@@ -37,7 +37,7 @@ _WORD = re.compile(r"`([a-z]\w{2,})`")
 SEVERAL = 2
 """The least number of words that are searched for together, instead of one by one."""
 WEIGHTS = (4, 2, 1)
-"""The weights of a match in a clause's title, in its sentence and in its reasons."""
+"""The weights of a match in a rule's title, in its sentence and in its reasons."""
 
 
 @cache
@@ -56,7 +56,7 @@ class LookupResult:
     text: str
     """The text of the page, the sentence of the property or the word's definition; else empty."""
     clauses: tuple[Clause, ...]
-    """The clauses that mention the name, in reading order."""
+    """The rules that mention the name, in reading order."""
 
 
 class UnknownNameError(CommandError):
@@ -68,27 +68,27 @@ def find(name: str) -> LookupResult:
     wanted = name.removesuffix(".md").strip(":`")
     if wanted.lower() in (*PAGES, *TARGET_PAGES):
         return _page_result(wanted.lower())
-    for clause in clauses():
-        if clause.id == wanted.upper():
-            return LookupResult(clause.id, "clause", "", (clause,))
+    for spec_rule in clauses():
+        if spec_rule.id == wanted.upper():
+            return LookupResult(spec_rule.id, "clause", "", (spec_rule,))
     if wanted.upper() in properties():
         number = wanted.upper()
         return LookupResult(
-            number, "property", properties()[number], _clauses_with_name_in("properties", number)
+            number, "property", properties()[number], _spec_rules_with_name_in("properties", number)
         )
     for kind, listed in (("function", "functions"), ("command", "commands"), ("reply", "replies")):
         for spelled in spellings(wanted):
-            speaking = _clauses_with_name_in(listed, spelled)
-            if speaking:
-                return LookupResult(spelled, kind, glossary().get(spelled, ""), speaking)
+            mentioning = _spec_rules_with_name_in(listed, spelled)
+            if mentioning:
+                return LookupResult(spelled, kind, glossary().get(spelled, ""), mentioning)
     plain = wanted.lower()
     if plain in glossary():
         return LookupResult(
-            plain, "noun", glossary()[plain], quoted_names().get(plain) or clauses_with(plain)
+            plain, "noun", glossary()[plain], quoted_names().get(plain) or spec_rules_with(plain)
         )
-    speaking = quoted_names().get(plain) or clauses_with(plain)
-    if speaking:
-        return LookupResult(plain, "word", "", speaking)
+    mentioning = quoted_names().get(plain) or spec_rules_with(plain)
+    if mentioning:
+        return LookupResult(plain, "word", "", mentioning)
     raise UnknownNameError(unknown("name", name, names(), "malachi-model spec"))
 
 
@@ -107,9 +107,9 @@ def find_all(wanted: Sequence[str]) -> tuple[LookupResult, ...]:
 
 
 def search_words(plain: Sequence[str]) -> LookupResult:
-    """Return the clauses that contain the most of these words, the most relevant first.
+    """Return the rules that contain the most of these words, the most relevant first.
 
-    The target's clauses come last. Raises UnknownNameError if one of the words is in no clause.
+    The target's rules come last. Raises UnknownNameError if one of the words is in no rule.
     """
     found = {word: dict(relevance_scores(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
@@ -118,8 +118,10 @@ def search_words(plain: Sequence[str]) -> LookupResult:
     counts = {c.id: sum(c.id in where for where in found.values()) for c in clauses()}
     most = max(counts.values())
 
-    def most_relevant_first(clause: Clause) -> tuple[bool, int]:
-        return clause.chapter == TARGET, -sum(where.get(clause.id, 0) for where in found.values())
+    def most_relevant_first(spec_rule: Clause) -> tuple[bool, int]:
+        return spec_rule.chapter == TARGET, -sum(
+            where.get(spec_rule.id, 0) for where in found.values()
+        )
 
     best = sorted((each for each in clauses() if counts[each.id] == most), key=most_relevant_first)
     return LookupResult(" ".join(plain), "words", "", tuple(best))
@@ -136,8 +138,8 @@ def _is_ordinary_word(word: str) -> bool:
 def names() -> tuple[str, ...]:
     """Return every name that can be looked up, without duplicates."""
     found = [*PAGES, *TARGET_PAGES, *properties()]
-    for clause in clauses():
-        found += [clause.id, *clause.functions, *clause.commands, *clause.replies]
+    for spec_rule in clauses():
+        found += [spec_rule.id, *spec_rule.functions, *spec_rule.commands, *spec_rule.replies]
     return tuple(dict.fromkeys([*found, *glossary(), *quoted_names()]))
 
 
@@ -148,37 +150,37 @@ def glossary() -> dict[str, str]:
 
 
 def quoted_names() -> dict[str, tuple[Clause, ...]]:
-    """Map each name that clauses put in backticks to those clauses, in order of appearance."""
+    """Map each name that rules put in backticks to those rules, in order of appearance."""
     found: dict[str, dict[str, Clause]] = {}
-    for clause in clauses():
-        for word in _WORD.findall(f"{clause.sentence} {clause.why}"):
-            found.setdefault(word, {})[clause.id] = clause
-    return {word: tuple(speaking.values()) for word, speaking in found.items()}
+    for spec_rule in clauses():
+        for word in _WORD.findall(f"{spec_rule.sentence} {spec_rule.why}"):
+            found.setdefault(word, {})[spec_rule.id] = spec_rule
+    return {word: tuple(mentioning.values()) for word, mentioning in found.items()}
 
 
-def clauses_with(word: str) -> tuple[Clause, ...]:
-    """Return the clauses whose title or sentence contains any form of a word, titles first."""
+def spec_rules_with(word: str) -> tuple[Clause, ...]:
+    """Return the rules whose title or sentence contains any form of a word, titles first."""
     weights = dict(relevance_scores(word))
     said = (each for each in clauses() if each.id in weights)
     return tuple(sorted(said, key=lambda each: -weights[each.id]))
 
 
 def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
-    """Yield the id and relevance score of each clause that contains some form of `word`."""
+    """Yield the id and relevance score of each rule that contains some form of `word`."""
     stem = stem_of(word)
-    for clause in clauses() if _PLAIN.fullmatch(word) else ():
-        weighed = zip(WEIGHTS, stems_in(clause), strict=True)
+    for spec_rule in clauses() if _PLAIN.fullmatch(word) else ():
+        weighed = zip(WEIGHTS, stems_in(spec_rule), strict=True)
         weights = [
             weight for weight, stems in weighed if stem in stems and (weight > 1 or with_reasons)
         ]
         if weights:
-            yield clause.id, sum(weights)
+            yield spec_rule.id, sum(weights)
 
 
 @cache
-def stems_in(clause: Clause) -> tuple[frozenset[str], ...]:
-    """Return the word stems of a clause as three sets: title, sentence and reasons."""
-    texts = (clause.title, clause.sentence, clause.why)
+def stems_in(spec_rule: Clause) -> tuple[frozenset[str], ...]:
+    """Return the word stems of a rule as three sets: title, sentence and reasons."""
+    texts = (spec_rule.title, spec_rule.sentence, spec_rule.why)
     return tuple(frozenset(map(stem_of, re.findall(r"[a-z-]+", text.lower()))) for text in texts)
 
 
@@ -203,12 +205,12 @@ def spellings(name: str) -> Iterator[str]:
 
 
 def _page_result(name: str) -> LookupResult:
-    """Return the lookup result for a chapter or one of its pages: its text and its clauses."""
+    """Return the lookup result for a chapter or one of its pages: its text and its rules."""
     pages = pages_of(name)
     text = "\n".join(map(page, pages))
     return LookupResult(name, "page", text, tuple(c for c in clauses() if c.page in pages))
 
 
-def _clauses_with_name_in(listed: str, name: str) -> tuple[Clause, ...]:
-    """Return the clauses that have `name` in their field `listed`."""
-    return tuple(clause for clause in clauses() if name in getattr(clause, listed))
+def _spec_rules_with_name_in(listed: str, name: str) -> tuple[Clause, ...]:
+    """Return the rules that have `name` in their field `listed`."""
+    return tuple(spec_rule for spec_rule in clauses() if name in getattr(spec_rule, listed))

@@ -58,7 +58,7 @@ class TargetResult:
         }
 
     def story(self) -> Iterator[str]:
-        """Yield the mistake, the story of its run, and the clause that forbids it."""
+        """Yield the mistake, the story of its run, and the rule that forbids it."""
         from malachi_model.checker.report.target.target_stories import counterexample_lines  # noqa: PLC0415 - the explorer's bundle lacks what it needs
 
         defect = self.defect
@@ -79,7 +79,7 @@ class TargetResult:
         """Return the run as a sequence diagram, with the harm below it."""
         player = self.run.player
         diagram = diagram_of_run(player.network.layout, player.played)
-        return sequence_mermaid(diagram, [breach.harm for breach in player.breaches])
+        return sequence_mermaid(diagram, [violation.harm for violation in player.violations])
 
     def save(self, folder: Path) -> None:
         """Write the run to a folder as a case, if it breaks an invariant."""

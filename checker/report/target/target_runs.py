@@ -15,14 +15,14 @@ def script_lines(run: Run) -> list[str]:
 
 def counterexample_json(run: Run) -> dict[str, object]:
     """Return a run that breaks an invariant as a `counterexample` of the JSON reports."""
-    breach = worst_first(run.player.breaches)[0]
+    violation = worst_first(run.player.violations)[0]
     steps = [
         {"step": type(line).__name__, "label": label, "changes": []}
         for line, label in zip(run.script, script_lines(run), strict=True)
     ]
-    clause, sentence = statement_of(breach.invariant)
-    law = {"name": breach.invariant, "clause": clause, "sentence": sentence}
-    return {"steps": steps, "law": law, "remark": breach.harm}
+    rule_id, sentence = statement_of(violation.invariant)
+    invariant = {"name": violation.invariant, "clause": rule_id, "sentence": sentence}
+    return {"steps": steps, "law": invariant, "remark": violation.harm}
 
 
 def save_run(folder: Path, run: Run, name: str, about: str, defect: str | None = None) -> Path:

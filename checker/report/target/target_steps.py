@@ -54,7 +54,7 @@ REQUEST_NUMBER = re.compile(r"\b([a-z][\w#]*)\.\d+")
 
 
 @dataclass(slots=True)
-class Told:
+class StoryStep:
     """One step, and what a reader is told about it."""
 
     number: int
@@ -104,7 +104,7 @@ def _is_polling(message: m.Message) -> bool:
     return isinstance(message, POLLS + REPORTS) and getattr(message, "request", None) is None
 
 
-def told_steps(run: Run, cause: Cause | None) -> list[Told]:
+def told_steps(run: Run, cause: Cause | None) -> list[StoryStep]:
     """Return all steps of a run, also those of its phases without faults."""
     steps = []
     for number, (line, stretch) in enumerate(zip(run.script, played_by_line(run), strict=True), 1):
@@ -112,7 +112,7 @@ def told_steps(run: Run, cause: Cause | None) -> list[Told]:
         for played in stretch:
             is_tick = isinstance(played.action, Fire)
             rounds, was_tick = rounds + (is_tick and not was_tick), is_tick
-            told = Told(number, played, max(rounds, 1) if isinstance(line, Serve) else None)
+            told = StoryStep(number, played, max(rounds, 1) if isinstance(line, Serve) else None)
             told.details = [*_changes(played), *_answers(played)]
             steps.append(told)
     for told, mark in zip(steps, cause.marks(run) if cause else (), strict=False):
@@ -181,7 +181,7 @@ def _answers(played: Played) -> Iterator[str]:
             yield f"{sent.sender} answers {request_name(message.request)}: {result}"
 
 
-def _note_delays(steps: Sequence[Told]) -> None:
+def _note_delays(steps: Sequence[StoryStep]) -> None:
     """Say when a message was sent, if it arrives after something that it has no part in."""
     sent_at: dict[MessageId, int] = {}
     arrived: set[MessageId] = set()
@@ -201,7 +201,7 @@ def _note_delays(steps: Sequence[Told]) -> None:
         sent_at.update((sent.id, index) for sent in told.played.sent)
 
 
-def _note_unfinished(run: Run, steps: Sequence[Told]) -> None:
+def _note_unfinished(run: Run, steps: Sequence[StoryStep]) -> None:
     """Name the messages that never arrive at the nodes that keep data: a run may depend on that."""
     layout = run.player.network.layout
     keepers = {*layout.brokers, *layout.settings.tokens}
@@ -217,8 +217,8 @@ def _note_unfinished(run: Run, steps: Sequence[Told]) -> None:
         told.details += (f"{verb} {listed(to)}: {text}" for text, to in receivers.items())
 
 
-def _choose_marks(steps: Sequence[Told]) -> None:
-    kinds: dict[Hashable, list[Told]] = {}
+def _choose_marks(steps: Sequence[StoryStep]) -> None:
+    kinds: dict[Hashable, list[StoryStep]] = {}
     for told in steps:
         if told.mark is not None:
             kinds.setdefault(told.mark.kind, []).append(told)
@@ -236,7 +236,7 @@ def _choose_marks(steps: Sequence[Told]) -> None:
 
 
 def numbered_lines(
-    run: Run, steps: Sequence[Told], cause: Cause | None, subject: RequestId | None
+    run: Run, steps: Sequence[StoryStep], cause: Cause | None, subject: RequestId | None
 ) -> Iterator[str]:
     """Yield the steps of a run. The steps of the request `subject` are never taken for repeats."""
     rows: list[tuple[str, str, Sequence[str]]] = []
@@ -261,15 +261,15 @@ def numbered_lines(
         yield from (f"{'':{width}}    {line}" for line in details)
 
 
-def _scripted_from(by_line: Mapping[int, Sequence[Told]], number: int) -> list[Told]:
+def _scripted_from(by_line: Mapping[int, Sequence[StoryStep]], number: int) -> list[StoryStep]:
     """Return the steps from a line of the script up to the next phase without faults."""
-    steps: list[Told] = []
+    steps: list[StoryStep] = []
     while (own := by_line.get(number + len(steps))) and not own[0].in_round:
         steps.append(own[0])
     return steps
 
 
-def _lines_below(told: Told, cause: Cause | None) -> Iterator[str]:
+def _lines_below(told: StoryStep, cause: Cause | None) -> Iterator[str]:
     yield from told.details
     if told.mark is None or cause is None:
         return
@@ -279,7 +279,7 @@ def _lines_below(told: Told, cause: Cause | None) -> Iterator[str]:
         yield cause.words.short_mark
 
 
-def _folded(steps: Sequence[Told]) -> tuple[Sequence[Told], str, Sequence[str]]:
+def _folded(steps: Sequence[StoryStep]) -> tuple[Sequence[StoryStep], str, Sequence[str]]:
     """Return the first of some steps, or the first few that make one line, with their text."""
     first = steps[0]
     if isinstance(first.played.action, Ask) and steps[1:] and _is_arrival(steps[1], first):
@@ -289,7 +289,7 @@ def _folded(steps: Sequence[Told]) -> tuple[Sequence[Told], str, Sequence[str]]:
         request, topic = first.played.message.request, steps[1].played.message.topic
         fetches = f"{steps[1].played.node} fetches a view from {first.played.node}"
         return steps[:2], f"{fetches} for {request_name(request)}: {wording.topic_text(topic)}", ()
-    group: list[Told] = []
+    group: list[StoryStep] = []
     while len(group) < len(steps) and (told := steps[len(group)]).is_routine and not told.mark:
         group.append(told)
     if len(group) > 1:
@@ -306,18 +306,18 @@ def _folded(steps: Sequence[Told]) -> tuple[Sequence[Told], str, Sequence[str]]:
     return steps[:1], first.text, ()
 
 
-def _is_arrival(told: Told, sending: Told) -> bool:
+def _is_arrival(told: StoryStep, sending: StoryStep) -> bool:
     """Whether a running node gets the one message that another step has sent."""
     action, sent = told.played.action, [each.id for each in sending.played.sent]
     return isinstance(action, Deliver) and [action.id] == sent and told.played.node is not None
 
 
-def _is_fetched(told: Told, fetch: Told) -> bool:
+def _is_fetched(told: StoryStep, fetch: StoryStep) -> bool:
     is_plain = not (fetch.mark or fetch.delay or fetch.details)
     return is_plain and isinstance(told.played.message, m.View) and _is_arrival(told, fetch)
 
 
-def _probing_text(group: Sequence[Told]) -> str | None:
+def _probing_text(group: Sequence[StoryStep]) -> str | None:
     """Describe some probes if each of them is answered, and nothing else happens."""
     actions = [told.played.action for told in group]
     ids = [it.id for it in actions if isinstance(it, Deliver)]
@@ -328,7 +328,7 @@ def _probing_text(group: Sequence[Told]) -> str | None:
     return f"{ids[0].sender} probes {listed(probed)} for a new segment, with success"
 
 
-def _polling_text(group: Sequence[Told]) -> str:
+def _polling_text(group: Sequence[StoryStep]) -> str:
     actions: list[Action] = [told.played.action for told in group]
     ticks = Counter(wording.action_text(it) for it in actions if isinstance(it, Fire))
     parts = [text if count == 1 else f"{text} ({count} times)" for text, count in ticks.items()]
@@ -342,7 +342,7 @@ def _polling_text(group: Sequence[Told]) -> str:
     return "; ".join(parts) or "replies to polls arrive"
 
 
-def _last_reports(group: Sequence[Told]) -> list[str]:
+def _last_reports(group: Sequence[StoryStep]) -> list[str]:
     """Return what the polling has found. A later step may act on it when it is outdated."""
     last: dict[Hashable, str] = {}
     for told in group:
@@ -354,7 +354,7 @@ def _last_reports(group: Sequence[Told]) -> list[str]:
 
 
 def _phase_lines(
-    steps: Sequence[Told], cause: Cause | None, subject: RequestId | None
+    steps: Sequence[StoryStep], cause: Cause | None, subject: RequestId | None
 ) -> Iterator[str]:
     """Yield what is new in a phase without faults, with how often each step happens again."""
     name = None if subject is None else request_name(subject)
@@ -362,7 +362,7 @@ def _phase_lines(
     def without_number(found: re.Match[str]) -> str:
         return found[0] if found[0] == name else found[1]
 
-    repeats: dict[Hashable, list[Told]] = {}
+    repeats: dict[Hashable, list[StoryStep]] = {}
     for told in steps:
         is_minor = isinstance(told.played.action, SetClock) or (
             isinstance(told.played.message, m.Request | m.Probe | m.Present)
@@ -387,7 +387,7 @@ def _phase_lines(
         yield f"The phase ends in round {steps[-1].in_round}. Its routine polling is not shown."
 
 
-def _repeats_text(first: Told, again: Sequence[Told]) -> str:
+def _repeats_text(first: StoryStep, again: Sequence[StoryStep]) -> str:
     last = again[-1].in_round
     times = "once more" if len(again) == 1 else f"{len(again):,} more times"
     return times if last == first.in_round else f"{times}, up to round {last}"

@@ -33,7 +33,7 @@ from malachi_model.checker.report.common.story_parts import (
 )
 from malachi_model.checker.report.target.target_causes import Cause, cause_of
 from malachi_model.checker.report.target.target_steps import (
-    Told,
+    StoryStep,
     facts_of,
     numbered_lines,
     told_steps,
@@ -81,9 +81,9 @@ SETTING_MEANINGS = {
 
 def counterexample_lines(run: Run) -> Iterator[str]:
     """Yield the story of a run, and then each invariant that it violates."""
-    breaches = worst_first(run.player.breaches)
-    yield from story_lines(run, breaches[0].harm, cause_of(run))
-    yield from wording.harm_lines((), breaches)
+    violations = worst_first(run.player.violations)
+    yield from story_lines(run, violations[0].harm, cause_of(run))
+    yield from wording.harm_lines((), violations)
 
 
 def story_in_scope(scope: Scope, trace: Trace, *, is_named: bool) -> tuple[list[str], str] | None:
@@ -100,7 +100,7 @@ def story_in_scope(scope: Scope, trace: Trace, *, is_named: bool) -> tuple[list[
         origin = f", in {scope.name}"
     elif not scope.again:  # A random run has been simplified before it became a scope.
         run, origin = simplified(run, invariant), f", shrunk from one in {scope.name}"
-    harm = dict(run.player.breaches)[invariant]
+    harm = dict(run.player.violations)[invariant]
     return story_lines(run, harm, cause_of(run), origin), f"{harm}."
 
 
@@ -128,7 +128,7 @@ def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> l
     return [printable(line) for line in lines]
 
 
-def _shown(steps: Sequence[Told]) -> list[Told]:
+def _shown(steps: Sequence[StoryStep]) -> list[StoryStep]:
     return [told for told in steps if told.is_mark_in_full]
 
 
@@ -143,7 +143,7 @@ def _call_at_stake(run: Run, harm: str) -> Call | None:
 
 
 def _client_sentences(
-    run: Run, steps: Sequence[Told], call: Call | None, harm: str
+    run: Run, steps: Sequence[StoryStep], call: Call | None, harm: str
 ) -> Iterator[str]:
     is_after_faults = bool(steps and steps[-1].in_round)
     if call is not None:
@@ -193,7 +193,7 @@ def _last_call_about(run: Run, harm: str) -> Call | None:
 
 
 def _cause_sentences(
-    run: Run, steps: Sequence[Told], cause: Cause | None, call: Call | None
+    run: Run, steps: Sequence[StoryStep], cause: Cause | None, call: Call | None
 ) -> Iterator[str]:
     faults = [
         f"{told.text} ({told.place})" for told in steps if isinstance(told.played.action, Fault)

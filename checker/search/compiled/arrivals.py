@@ -32,9 +32,9 @@ def skip_masks(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) 
     because the two commute. Bit 0 means an unknown step, and bit 127 (`ARRIVALS`) means any step
     whose number is too high to have its own bit, so neither is ever set.
     """
-    written = [sum(1 << part for part in set(parts)) for parts in writes]
+    written = [sum(1 << variable for variable in set(variables)) for variables in writes]
     touched = [
-        sum(1 << part for part in {*read, *write})
+        sum(1 << variable for variable in {*read, *write})
         for read, write in zip(reads, writes, strict=True)
     ]
     words: list[int] = []

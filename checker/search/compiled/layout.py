@@ -1,8 +1,8 @@
 """The bit layout of a packed state: which bits hold each state variable.
 
-The code calls a state variable a part, and a packed state a row. Each distinct value of a variable
-has a small number, its id, and the variable's bits hold that id. For example, variables with 4 and
-7 values need 2 and 3 bits, and the ids 1 and 5 are packed as 0b101_01.
+The code calls a packed state a row. Each distinct value of a variable has a small number, its id,
+and the variable's bits hold that id. For example, variables with 4 and 7 values need 2 and 3 bits,
+and the ids 1 and 5 are packed as 0b101_01.
 
 The search finds new values as it runs. When an id no longer fits, all states are repacked in a
 wider layout. That is slow, so spare bits go to the variables that are most likely to grow.
@@ -39,18 +39,18 @@ class BitLayout:
     shift: tuple[int, ...]
     width: tuple[int, ...]
 
-    def mask(self, parts: Sequence[int]) -> list[int]:
+    def mask(self, variables: Sequence[int]) -> list[int]:
         """Return a bit mask that selects the given state variables in a packed state."""
         words = [0] * self.words
-        for part in parts:
-            words[self.word[part]] |= ((1 << self.width[part]) - 1) << self.shift[part]
+        for variable in variables:
+            words[self.word[variable]] |= ((1 << self.width[variable]) - 1) << self.shift[variable]
         return words
 
-    def pack_ids(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
+    def pack_ids(self, variables: Sequence[int], ids: Sequence[int]) -> list[int]:
         """Pack the value ids of some state variables into 64-bit words; other bits are zero."""
         words, word, shift = [0] * self.words, self.word, self.shift
-        for part, value_id in zip(parts, ids):  # noqa: B905 - of one length; hot
-            words[word[part]] |= value_id << shift[part]
+        for variable, value_id in zip(variables, ids):  # noqa: B905 - of one length; hot
+            words[word[variable]] |= value_id << shift[variable]
         return words
 
     def pack_state(self, ids: Sequence[int]) -> list[int]:
@@ -59,13 +59,16 @@ class BitLayout:
         words[0] |= PRESENT
         return words
 
-    def fields(self, parts: Sequence[int]) -> list[Field]:
+    def fields(self, variables: Sequence[int]) -> list[Field]:
         """Return the bit fields in which a packed state stores the given state variables."""
-        return [(self.word[part], self.shift[part], (1 << self.width[part]) - 1) for part in parts]
+        return [
+            (self.word[variable], self.shift[variable], (1 << self.width[variable]) - 1)
+            for variable in variables
+        ]
 
-    def unpack_ids(self, parts: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
+    def unpack_ids(self, variables: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
         """Extract the value ids of the given state variables from a packed state."""
-        return ids_in_fields(words, self.fields(parts))
+        return ids_in_fields(words, self.fields(variables))
 
     def has_room_for(self, counts: Sequence[int]) -> bool:
         """Return whether each state variable `i` has enough bits for `counts[i]` values."""
@@ -85,19 +88,21 @@ def layout_for(
     while _assign_words(needed_widths, words) is None:
         words += 1
     growth = [count / max(1, old) for count, old in zip(counts, before or counts, strict=True)]
-    by_growth = sorted(range(len(counts)), key=lambda part: (-growth[part], -counts[part]))
+    by_growth = sorted(
+        range(len(counts)), key=lambda variable: (-growth[variable], -counts[variable])
+    )
     # A variable that has only its initial value may not have begun to change yet.
-    growing = [part for part in by_growth if growth[part] > 1 or counts[part] == 1]
+    growing = [variable for variable in by_growth if growth[variable] > 1 or counts[variable] == 1]
     widths, word_of = list(needed_widths), _assign_words(needed_widths, words)
     assert word_of is not None, "the loop above found that the variables fit"
     free = _free_bits(words)
-    for part, word in enumerate(word_of):
-        free[word] -= widths[part]
+    for variable, word in enumerate(word_of):
+        free[word] -= widths[variable]
     # Hand out the spare bits one at a time: up to six for a growing variable, and two for others.
-    for part in (*growing, *growing, *by_growth) * 2:
-        if free[word_of[part]]:
-            free[word_of[part]] -= 1
-            widths[part] += 1
+    for variable in (*growing, *growing, *by_growth) * 2:
+        if free[word_of[variable]]:
+            free[word_of[variable]] -= 1
+            widths[variable] += 1
     return _build_layout(widths, word_of, words)
 
 
@@ -115,12 +120,12 @@ def _assign_words(widths: Sequence[int], words: int) -> list[int] | None:
     """
     free = _free_bits(words)
     placed = [0] * len(widths)
-    for part in sorted(range(len(widths)), key=lambda part: -widths[part]):
+    for variable in sorted(range(len(widths)), key=lambda variable: -widths[variable]):
         word = max(range(words), key=lambda word: free[word])
-        if free[word] < widths[part]:
+        if free[word] < widths[variable]:
             return None
-        placed[part] = word
-        free[word] -= widths[part]
+        placed[variable] = word
+        free[word] -= widths[variable]
     return placed
 
 

@@ -1,6 +1,6 @@
 """Hash tables in which compiled code finds cached results of rules, invariants and goals.
 
-The model's functions are pure, so a result depends only on the state variables (*parts*) that the
+The model's functions are pure, so a result depends only on the state variables that the
 function reads. A table's key is the function's number and those bits of a packed state. The
 compiled loops (`k`, for kernels) list the keys that they miss, and Python fills them in. The loops
 get their arguments in an array, the `context`, at indices such as `k.FIRST`.
@@ -11,9 +11,9 @@ of both. A group's entry is built from the entries of its steps, so Python evalu
 steps, and still runs the first step only once for each x.
 
 Each value of a variable has a small integer, its *id*, and a `BitLayout` says which bits of a
-packed state hold each variable's id. A *guard* is a cheap test that can rule a step out, and a
-*law* is an invariant. A `Block` is an array of 64-bit words in raw memory, which Python accesses by
-its `view` and compiled code by its `address`. `machine` has the compiled loops as methods.
+packed state hold each variable's id. A *guard* is a cheap test that can rule a step out. A `Block`
+is an array of 64-bit words in raw memory, which Python accesses by its `view` and compiled code by
+its `address`. `machine` has the compiled loops as methods.
 
 A slot of a table holds a key and then one word, the *entry*. From its high bits to its low bits, an
 entry has the function's number plus 1, the number of its outcomes, and the index of the first of
@@ -145,7 +145,7 @@ class RuleEvaluator:
             step = calls[position]
             end = position + 1 + len(self.tables.step_reads[step])
             ids = tuple(calls[position + 1 : end])
-            counts = (len(values[part]) for part in self.tables.step_reads[step])
+            counts = (len(values[variable]) for variable in self.tables.step_reads[step])
             if any(value_id >= count for value_id, count in zip(ids, counts, strict=True)):
                 return False
             self._known[step, ids] = self._run_and_record(step, ids)
@@ -170,25 +170,27 @@ class PredicateEvaluator:
     A broken invariant or a reached goal is encoded as one dummy outcome, anything else as none.
     """
 
-    def __init__(self, judges: Evaluation, layout: BitLayout) -> None:
-        self.judges = judges
-        by_parts: dict[Row, list[int]] = {}
-        for index, law in enumerate(judges.laws):
-            by_parts.setdefault(law.parts, []).append(index)
-        self.laws = list(by_parts.values())
+    def __init__(self, evaluation: Evaluation, layout: BitLayout) -> None:
+        self.evaluation = evaluation
+        by_variables: dict[Row, list[int]] = {}
+        for index, invariant in enumerate(evaluation.invariants):
+            by_variables.setdefault(invariant.variables, []).append(index)
+        self.invariants = list(by_variables.values())
         """The invariants, grouped by the state variables that they read.
 
         Each group needs only one cache look-up.
         """
-        self.reads = [*by_parts, *(goal.parts for goal in judges.goals)]
+        self.reads = [*by_variables, *(goal.variables for goal in evaluation.goals)]
         """The variables that each group of invariants reads, followed by those of each goal."""
         self.broken: set[int] = set()
-        """The indices, in `judges.laws`, of the invariants that some state has violated."""
+        """The indices, in `evaluation.invariants`, of the invariants
+        that some state has violated.
+        """
         self.set_layout(layout)
 
     def set_layout(self, layout: BitLayout) -> None:
         """Switch to a new bit layout of the packed states."""
-        self._fields = [layout.fields(parts) for parts in self.reads]
+        self._fields = [layout.fields(variables) for variables in self.reads]
         self._dummy_outcome = [0] * (layout.words + 1)
 
     def evaluate(self, function: int, words: Words) -> Records:
@@ -202,25 +204,25 @@ class PredicateEvaluator:
         # `kinds` counts the distinct inputs for the report.
         key = key_of(ids)
         # The groups of invariants have the first numbers, and the goals follow.
-        if function < len(self.laws):
+        if function < len(self.invariants):
             found = NOTHING
-            for index in self.laws[function]:
-                law = self.judges.laws[index]
+            for index in self.invariants[function]:
+                invariant = self.evaluation.invariants[index]
                 # An invariant held on each key in `asked`, or the plain search would have ended.
-                if key not in law.asked:
-                    law.kinds += 1
-                    if not law.ask(ids):
+                if key not in invariant.asked:
+                    invariant.kinds += 1
+                    if not invariant.ask(ids):
                         self.broken.add(index)
                         found = self._dummy_outcome
             return found
-        goal = function - len(self.laws)
-        predicate = self.judges.goals[goal]
+        goal = function - len(self.invariants)
+        predicate = self.evaluation.goals[goal]
         if key in predicate.asked:
             return self._dummy_outcome if key in predicate.met else NOTHING
         predicate.kinds += 1
         if not predicate.ask(ids):
             return NOTHING
-        self.judges.mark_reached(goal)
+        self.evaluation.mark_reached(goal)
         return self._dummy_outcome
 
     def finish_batch(self) -> bool:
@@ -270,7 +272,7 @@ class ResultCache:
     ) -> None:
         self.machine = machine
         self.layout = layout
-        self.reads = [tuple(parts) for parts in reads]
+        self.reads = [tuple(variables) for variables in reads]
         """For each step or predicate, the state variables that it reads."""
         self.active = list(range(len(reads)))
         """The numbers of the steps or predicates that the compiled loops are to look up."""
@@ -294,8 +296,8 @@ class ResultCache:
         # Each new key is listed as the function's number, the address of its slot, and a state.
         self._keys = Block(MOST_KEYS * (words + 2))
         self._masks = Block(len(self.reads) * words)
-        for function, parts in enumerate(self.reads):
-            self._masks.put(function * words, self.layout.mask(parts))
+        for function, variables in enumerate(self.reads):
+            self._masks.put(function * words, self.layout.mask(variables))
 
     def attach(self, context: Block) -> None:
         """Write this table's addresses and sizes into the argument array of a compiled loop."""
@@ -437,7 +439,7 @@ The first has the state variables that the steps read, and the second has the st
 class _Cluster(NamedTuple):
     """A group of steps while the groups are being chosen."""
 
-    parts: frozenset[int]
+    variables: frozenset[int]
     """The state variables that any of the steps reads."""
     steps: tuple[int, ...]
 
@@ -457,60 +459,64 @@ def group_steps(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Gro
     ]
     counts: dict[frozenset[int], int] = {}
 
-    def key_count(parts: frozenset[int]) -> int:
-        """Return how many distinct cache keys the variables `parts` have in the sampled states."""
-        if parts not in counts:
-            mask = sum(((1 << width) - 1) << width * part for part in parts)
-            counts[parts] = len(set(map(mask.__and__, sample)))
-        return counts[parts]
+    def key_count(variables: frozenset[int]) -> int:
+        """Return how many distinct cache keys `variables` have in the sampled states."""
+        if variables not in counts:
+            mask = sum(((1 << width) - 1) << width * variable for variable in variables)
+            counts[variables] = len(set(map(mask.__and__, sample)))
+        return counts[variables]
 
     def merge_cost(left: _Cluster, right: _Cluster) -> int:
         """Return how many more keys the union of two groups has than the two have together."""
-        return key_count(left.parts | right.parts) - key_count(left.parts) - key_count(right.parts)
+        return (
+            key_count(left.variables | right.variables)
+            - key_count(left.variables)
+            - key_count(right.variables)
+        )
 
     groups = _merge_subsets(
-        [_Cluster(frozenset(parts), (step,)) for step, parts in enumerate(reads)]
+        [_Cluster(frozenset(variables), (step,)) for step, variables in enumerate(reads)]
     )
     if len(sample) < SAMPLE:
         # The sample is too small to estimate the cost of any further merge.
-        return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
+        return sorted((tuple(sorted(variables)), steps) for variables, steps in groups)
     # Only groups that share a variable are candidates for a merge.
     costs = {
         (left, right): merge_cost(left, right)
         for index, left in enumerate(groups)
         for right in groups[:index]
-        if left.parts & right.parts
+        if left.variables & right.variables
     }
     while costs:
         # Take the cheapest pair. The numbers of the steps break ties.
         pair = min(costs, key=lambda pair: (costs[pair], pair[0].steps, pair[1].steps))
         del costs[pair]
         left, right = pair
-        merged = _Cluster(left.parts | right.parts, tuple(sorted(left.steps + right.steps)))
-        if key_count(merged.parts) > MOST_SAMPLED_KEYS:
+        merged = _Cluster(left.variables | right.variables, tuple(sorted(left.steps + right.steps)))
+        if key_count(merged.variables) > MOST_SAMPLED_KEYS:
             continue
         # Replace the two groups by the merged one, in the list and among the candidates.
         groups = [group for group in groups if group not in pair]
         costs = {other: cost for other, cost in costs.items() if not set(other) & set(pair)}
         for group in groups:
-            if group.parts & merged.parts:
+            if group.variables & merged.variables:
                 costs[merged, group] = merge_cost(merged, group)
         groups.append(merged)
-    return sorted((tuple(sorted(parts)), steps) for parts, steps in groups)
+    return sorted((tuple(sorted(variables)), steps) for variables, steps in groups)
 
 
 def _merge_subsets(groups: list[_Cluster]) -> list[_Cluster]:
     """Merge each group of steps into a group that reads at least the same variables, if any."""
     hosts: list[_Cluster] = []
     # The groups that read the most variables come first, so that a group's host is already there.
-    for group in sorted(groups, key=lambda group: (-len(group.parts), group.steps)):
+    for group in sorted(groups, key=lambda group: (-len(group.variables), group.steps)):
         for index, host in enumerate(hosts):
-            if group.parts <= host.parts:
-                hosts[index] = _Cluster(host.parts, host.steps + group.steps)
+            if group.variables <= host.variables:
+                hosts[index] = _Cluster(host.variables, host.steps + group.steps)
                 break
         else:
             hosts.append(group)
-    return [_Cluster(host.parts, tuple(sorted(host.steps))) for host in hosts]
+    return [_Cluster(host.variables, tuple(sorted(host.steps))) for host in hosts]
 
 
 class GroupedCache(ResultCache):
@@ -534,7 +540,7 @@ class GroupedCache(ResultCache):
         self._most = Block(len(groups))
         """For each group, the most outcomes that it has had in one state. Compiled code sets it."""
         super().__init__(
-            steps.machine, steps.layout, [parts for parts, _ in groups], steps.evaluator
+            steps.machine, steps.layout, [variables for variables, _ in groups], steps.evaluator
         )
 
     def evaluate_keys(self, count: int) -> None:

@@ -32,13 +32,13 @@ def fields_between(old: BitLayout, new: BitLayout, extra_words: int = 0) -> list
     Each state may be followed by `extra_words` more 64-bit words, which are copied unchanged.
     """
     fields = zip(old.word, old.shift, old.width, strict=True)
-    parts = [
-        (word, shift, (1 << width) - 1, new.word[part], new.shift[part])
-        for part, (word, shift, width) in enumerate(fields)
+    variables = [
+        (word, shift, (1 << width) - 1, new.word[variable], new.shift[variable])
+        for variable, (word, shift, width) in enumerate(fields)
     ]
     extras = [(old.words + each, 0, FULL_WORD, new.words + each, 0) for each in range(extra_words)]
     # The first field is the top bit of the first word, which is set in every packed state.
-    return [(0, BITS - 1, 1, 0, BITS - 1), *parts, *extras]
+    return [(0, BITS - 1, 1, 0, BITS - 1), *variables, *extras]
 
 
 def fields_from_ids(new: BitLayout) -> list[Field]:
@@ -46,8 +46,11 @@ def fields_from_ids(new: BitLayout) -> list[Field]:
 
     An unpacked state has one 64-bit integer for each state variable, followed by a 1.
     """
-    parts = [(part, 0, FULL_WORD, word, new.shift[part]) for part, word in enumerate(new.word)]
-    return [*parts, (len(parts), 0, 1, 0, BITS - 1)]
+    variables = [
+        (variable, 0, FULL_WORD, word, new.shift[variable])
+        for variable, word in enumerate(new.word)
+    ]
+    return [*variables, (len(variables), 0, 1, 0, BITS - 1)]
 
 
 class Repacking:

@@ -1,7 +1,7 @@
 """Breadth-first search in machine code, over packed states and cached results of the rules.
 
 It continues a search that plain Python began. A state is packed into a few 64-bit words, with one
-bit field for each state variable (a *part*). The compiled loops (*kernels*) never run a rule. They
+bit field for each state variable. The compiled loops (*kernels*) never run a rule. They
 look up each step's outcomes in a cache, by the bits that the step reads, and list what they miss.
 
 The visited set has two halves (*partitions*), so that two threads never write to the same table. A
@@ -21,7 +21,7 @@ finding the predecessors of the violating states layer by layer (`counterexample
 The code uses these names:
 
 - `begun` is the plain search. Its `tables` give each value of a variable an integer id and run the
-  rules, and its `judges` evaluate the invariants (*laws*) and goals. `tables.breaches` lists the
+  rules, and its `evaluation` checks the invariants and goals. `tables.violations` lists the
   violations of step invariants.
 - `machine` has the kernels as methods. A kernel takes the address of an array of arguments (its
   `context`), which Python fills through a `view`, at indices such as `k.FIRST`.
@@ -108,7 +108,7 @@ class Compiled:
         warn: Callable[[str], None] | None,
         budget: RamBudget = NO_BUDGET,
     ) -> None:
-        self.tables, self.judges, self.limits = begun.tables, begun.judges, begun.limits
+        self.tables, self.evaluation, self.limits = begun.tables, begun.evaluation, begun.limits
         self.stopped_by: str | None = None
         self.bounds: list[Bounds] = []
         """For each depth, the index of its first state in each half of the visited set."""
@@ -136,7 +136,7 @@ class Compiled:
         groups = group_steps(self.tables.step_reads, ())
         self._is_regrouped = False
         self._rules = RuleEvaluator(begun, self.layout)
-        self.predicates = PredicateEvaluator(self.judges, self.layout)
+        self.predicates = PredicateEvaluator(self.evaluation, self.layout)
         single_steps = ResultCache(self.machine, self.layout, self._rules.reads, self._rules)
         self.steps = GroupedCache(single_steps, groups)
         """The cache of the steps' outcomes."""
@@ -189,7 +189,7 @@ class Compiled:
         # `_check_last_layer` returns True, and `_expand_layer` False, if the search has to end.
         if goes_on and not self._expand_layer():
             return
-        while not self._check_last_layer() and not self.tables.breaches:
+        while not self._check_last_layer() and not self.tables.violations:
             self._firsts, self._ends = self.bounds[-1], self.half_sizes()
             if self._firsts == self._ends or not self._expand_layer():
                 return
@@ -260,24 +260,26 @@ class Compiled:
 
     def _check_states(self, firsts: Bounds, ends: Bounds) -> bool:
         """Check invariants and goals on these states, and return whether an invariant is broken."""
-        self.judges.stop_costly_counts()
+        self.evaluation.stop_costly_counts()
         # In the cache, the groups of invariants have the first numbers, and the goals follow.
-        first_goal = len(self.predicates.laws)
+        first_goal = len(self.predicates.invariants)
         while firsts != ends:
-            goals = [first_goal + goal for goal in self.judges.open_goals()]
+            goals = [first_goal + goal for goal in self.evaluation.open_goals()]
             self.predicate_cache.active = [*range(first_goal), *goals]
             firsts = self.run_kernel(self.predicate_cache, self.machine.check_states, firsts, ends)
             # The kernel has counted the states with cached results. Evaluate and count the others.
             for buffers in self.buffers:
                 self.predicate_cache.fill_misses(buffers.context)
                 self.predicate_cache.tally_misses(buffers.context)
-            self.judges.add_counts(
+            self.evaluation.add_counts(
                 lambda goal: sum(buffers.count_of(first_goal + goal) for buffers in self.buffers)
             )
         broken = sorted(self.predicates.broken)
         # `violations` maps each violated invariant to its first violating state. Here 0 is only a
         # placeholder for that state, because `counterexample_of` looks for it later.
-        self.judges.violations = {self.judges.law_places[index]: 0 for index in broken}
+        self.evaluation.violations = {
+            self.evaluation.invariant_places[index]: 0 for index in broken
+        }
         return bool(broken)
 
     def run_kernel(
@@ -324,10 +326,10 @@ class Compiled:
         """Regroup the steps to share more cache look-ups, if the layer is big enough to sample."""
         # The sample is spread evenly over the current layer's states in half 0.
         first, end = self.bounds[-1][0], self._ends[0]
-        parts = range(len(self.tables.names))
+        variables = range(len(self.tables.names))
         if end - first < SAMPLE:
             return
-        indices, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(parts)
+        indices, fields = range(first, end, (end - first) // SAMPLE), self.layout.fields(variables)
         sample = [
             ids_in_fields(self.partitions[0].state_at(index), fields) for index in indices[:SAMPLE]
         ]
@@ -637,25 +639,27 @@ def counterexample_of(search: Compiled) -> Trace | None:
 
     Ties are broken by the order of the steps.
     """
-    breaches = tuple(search.tables.breaches)
-    if search.is_torn or (not search.judges.violations and not breaches):
+    violations = tuple(search.tables.violations)
+    if search.is_torn or (not search.evaluation.violations and not violations):
         return None
     layers = list(pairwise([*search.bounds, search.half_sizes()]))
     # Going backward, mark in each layer the states that lead to a marked state of the next one.
-    marked = [_violating_states(search, layers[-1]) if search.judges.violations else NO_HITS]
+    marked = [_violating_states(search, layers[-1]) if search.evaluation.violations else NO_HITS]
     for layer in layers[: search.uncached_depth]:
         _cache_layer(search, layer)
     for number, layer in enumerate(reversed(layers[:-1])):
         hits = _predecessors(search, layer, marked[-1])
         if number == 0:
             # A step invariant is violated by the last step, which begins in this layer.
-            for breach in breaches:
-                for step, read_ids in search.tables.symmetric_inputs(breach.step, breach.read_ids):
+            for violation in violations:
+                for step, read_ids in search.tables.symmetric_inputs(
+                    violation.step, violation.read_ids
+                ):
                     hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
         marked.append(hits)
     # `PathLayers` takes a function for each depth, so the states are unpacked only when needed.
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
-    return first_counterexample(search.tables, PathLayers(rows, breaches))
+    return first_counterexample(search.tables, PathLayers(rows, violations))
 
 
 def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
@@ -674,7 +678,7 @@ def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 def _violating_states(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
     """Return the states at one depth (`layer`) that break an invariant."""
     # Look up only the invariants, which have the first numbers in the cache, and not the goals.
-    search.predicate_cache.active = list(range(len(search.predicates.laws)))
+    search.predicate_cache.active = list(range(len(search.predicates.invariants)))
     return _matching_states(search, search.predicate_cache, search.machine.check_states, layer)
 
 
@@ -748,9 +752,9 @@ def _merge_hits(left: Hits, right: Hits) -> Hits:
 
 def _unpack_hits(search: Compiled, hits: Sequence[Sequence[int]]) -> frozenset[Row]:
     """Return the visited states at `hits` (indices for each partition), as tuples of value ids."""
-    parts = range(len(search.tables.names))
+    variables = range(len(search.tables.names))
     return frozenset(
-        search.layout.unpack_ids(parts, partition.state_at(index))
+        search.layout.unpack_ids(variables, partition.state_at(index))
         for partition, indices in zip(search.partitions, hits, strict=True)
         for index in indices
     )

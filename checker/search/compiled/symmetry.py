@@ -4,11 +4,11 @@ The plain Python search still verifies the symmetries, and computes the renamed 
 `search.symmetry` explains the method. This module copies those renamings into flat tables, so that
 the compiled code can rename a packed state with one look-up for each state variable.
 
-A *part* is a state variable, and a value's *id* is its number among that variable's values.
+A value's *id* is its number among its variable's values.
 
 A packed state holds these ids in bit fields, and the `BitLayout` has each field's word, shift and
-width. A `Permutation` moves the value of variable `p` to the variable `parts[p]`, and changes its
-id from `i` to `known[p][i]`. Its `sources` is the inverse of `parts`.
+width. A `Permutation` moves the value of variable `p` to the variable `variables[p]`, and changes
+its id from `i` to `known[p][i]`. Its `sources` is the inverse of `variables`.
 
 A `Block` is an array of 64-bit words in raw memory. The compiled loops (`k`, for kernels) get their
 arguments in such an array, the `context`, at indices such as `k.OUT`. The search works in rounds,
@@ -109,18 +109,18 @@ class RenamingTables:
     def __init__(self, tables: ClosedTables, layout: BitLayout) -> None:
         self._permutations, self._layout = tables.other_permutations, layout
         self._values = tables.values
-        self._parts = range(len(tables.names))
+        self._variables = range(len(tables.names))
         self._sizes = [1 << width for width in layout.width]
         """For each state variable, the size of its table: one entry for each id that can occur."""
         self._ids = [Block(sum(self._sizes)) for _ in self._permutations]
         """For each permutation, the tables of all state variables, one after another."""
-        self._firsts = [sum(self._sizes[:part]) for part in self._parts]
+        self._firsts = [sum(self._sizes[:variable]) for variable in self._variables]
         """For each state variable, the index at which its table begins in a block of `_ids`."""
-        self._covered = [0] * len(self._parts)
+        self._covered = [0] * len(self._variables)
         """For each state variable, how many of its values the renaming tables cover so far."""
-        self._is_fixed = [True] * len(self._parts)
+        self._is_fixed = [True] * len(self._variables)
         """For each state variable, whether all permutations have left its values unchanged."""
-        self._words = 1 + layout.words + FIELD * len(self._parts)
+        self._words = 1 + layout.words + FIELD * len(self._variables)
         """The number of words that describe one permutation (see `_pack_permutation`)."""
         self._packed = Block(len(self._permutations) * self._words)
         """The descriptions of all permutations, one after another."""
@@ -140,11 +140,11 @@ class RenamingTables:
         if counts == self._covered:
             return
         for permutation, table in zip(self._permutations, self._ids, strict=True):
-            for part, first_new_id in enumerate(self._covered):
-                renamed_ids, target = permutation.known[part], permutation.parts[part]
+            for variable, first_new_id in enumerate(self._covered):
+                renamed_ids, target = permutation.known[variable], permutation.variables[variable]
                 for old_id, new_id in enumerate(renamed_ids[first_new_id:], first_new_id):
-                    table.view[self._firsts[part] + old_id] = new_id << shift[target]
-                    self._is_fixed[part] &= (target, new_id) == (part, old_id)
+                    table.view[self._firsts[variable] + old_id] = new_id << shift[target]
+                    self._is_fixed[variable] &= (target, new_id) == (variable, old_id)
         # A new value may have changed `_is_fixed`, so describe the permutations again.
         for number, permutation in enumerate(self._permutations):
             self._packed.put(number * self._words, self._pack_permutation(permutation, number))
@@ -167,6 +167,6 @@ class RenamingTables:
                 target_mask = layout.mask([target])[target_word]
                 fields += [source_word, source_shift, source_mask, table_address]
                 fields += [target_word, target_mask, layout.shift[target]]
-        keep = layout.mask([part for part in self._parts if is_fixed[part]])
+        keep = layout.mask([variable for variable in self._variables if is_fixed[variable]])
         keep[0] |= PRESENT  # the bit that is set in every packed state
         return [len(fields) // FIELD, *keep, *fields]

@@ -115,13 +115,13 @@ class Sources:
         self.probes: list[CodeProbe] = []
         self.ran: set[int] = set()
         """The ids of the pieces of changed code that ran since this set was last cleared."""
-        self.laws: set[str] = set()
+        self.invariants: set[str] = set()
         """The names of the definitions in `spec/laws` that changed."""
         self.declarations: list[Gap] = []
         """The changed signatures, constants and defaults."""
         for path in self.paths:
             if path.endswith(".py") and path.startswith("spec/laws/"):
-                self.laws.update(name for name, _, _ in self._changed_definitions(path))
+                self.invariants.update(name for name, _, _ in self._changed_definitions(path))
             elif path.endswith(".py") and role_of(path) == "code":
                 for name, one, other in self._changed_definitions(path):
                     self.declarations += declaration_gaps(path, name, one, other)
@@ -132,7 +132,7 @@ class Sources:
         """Return the definitions in one version's file, by qualified name."""
         file = self.roots[side] / (path if side else self._older.get(path, path))
         try:
-            # The types of its parameters decide what a law is shown.
+            # The types of its parameters decide what an invariant is shown.
             tree = parse_stripped(
                 source_of(file) if file.is_file() else "", is_typed="/laws/" in path
             )

@@ -7,7 +7,7 @@ from typing import Any
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.scope_cases import (
     CaseModel,
-    all_laws_as_broken,
+    all_invariants_as_broken,
     run_scope_case,
 )
 from malachi_model.checker.model.common.terms import MalformedError
@@ -17,7 +17,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_scopes import ONE_CORE, why_stopped
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, ValueDiff
-from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, invariant_of
 
 
 def findings_to_compare(pair: Pair, scopes: Collection[str]) -> list[str]:
@@ -57,7 +57,7 @@ def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of 
     else:
         changes = version.defect.changes if version.defect else version.finding.remedy.functions
         whole = finding.remedy.without(finding.scope, **changes)
-        model = version["judged_by"](whole, {finding.law})
+        model = version["judged_by"](whole, {invariant_of(finding)})
     return model
 
 
@@ -69,10 +69,10 @@ def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # no
     scope or invariant.
     """
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
-        with suppress(CommandError):  # the first release cannot add a law to a scope
-            model = version["model_with"](finding.scope, {}, tempting=finding.law)
-            if any(each.name == finding.law for each in all_laws_as_broken(model)):
-                yield version["judged_by"](model, {finding.law})
+        with suppress(CommandError):  # the first release cannot add an invariant to a scope
+            model = version["model_with"](finding.scope, {}, tempting=invariant_of(finding))
+            if any(each.name == invariant_of(finding) for each in all_invariants_as_broken(model)):
+                yield version["judged_by"](model, {invariant_of(finding)})
 
 
 def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
@@ -109,7 +109,10 @@ def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa:
 
     A changed remedy counts too, because the conformance suite accepts frontends that have a remedy.
     """
-    for key in ("law", "scope", "mode"):
+    if invariant_of(old) != invariant_of(new):
+        change = f"was {invariant_of(old)}, and is {invariant_of(new)}"
+        yield Gap("finding", title, f"its invariant {change}")
+    for key in ("scope", "mode"):
         before, after = (getattr(each, key, None) for each in (old, new))
         if before != after:
             yield Gap("finding", title, f"its {key} was {before}, and is {after}")

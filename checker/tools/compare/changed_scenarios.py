@@ -164,7 +164,7 @@ class Suites:
                 own[side] = suite.play(scenario, scenario.steps, suite.broker())
                 scenarios[side] = scenario
                 probes |= ran
-            except Exception as error:  # noqa: BLE001 - its judge runs its reference, which raised
+            except Exception as error:  # noqa: BLE001 - its checker runs its reference, which raised
                 said = f"in the {SIDES[side]} version {suite.version.error_text(error)}"
                 result.gaps.append(Gap("scenario", name, said))
         is_shared = len(own) == len(suites)
@@ -241,9 +241,9 @@ class Suites:
         suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
         last = calls_to_divergence(old, new)[-1]
-        clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
+        rule_ids = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
-        otherwise = Origin(last.get("op", "state"), "", clauses[:1])
+        otherwise = Origin(last.get("op", "state"), "", rule_ids[:1])
         cause = find_cause(self.pair, before, after, otherwise)
         cases = case_texts(self.pair, suite.version, scenario, steps)
         return difference_entry(kind, cause, scenario.id, (old, new), cases)

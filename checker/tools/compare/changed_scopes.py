@@ -15,7 +15,11 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
-from malachi_model.checker.tools.compare.culprits import fallback_clauses, find_cause, record_calls
+from malachi_model.checker.tools.compare.culprits import (
+    fallback_spec_rules,
+    find_cause,
+    record_calls,
+)
 from malachi_model.checker.tools.compare.product import (
     Divergence,
     Product,
@@ -24,7 +28,7 @@ from malachi_model.checker.tools.compare.product import (
     outcomes_of_step,
 )
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, Origin, ValueDiff
-from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, invariant_of
 
 ONE_CORE = Options(workers=1)
 """Search options with one worker, because the other cores are busy with other scopes."""
@@ -45,15 +49,18 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
         *map(structural.shape_of, pair.new.classes())
     }
     values = structural.ValueComparer(shapes, BOOKKEEPING if pair.differs_in_repairs else ())
-    laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
-    laws |= {each.finding.law for each in pair if each.finding}
+    invariants = {
+        *pair.sources.invariants,
+        *(each.defect.caught_by for each in pair if each.defect),
+    }
+    invariants |= {invariant_of(each.finding) for each in pair if each.finding}
     scope = ScopeComparison(pair, name, (old, new))
     answers = [each.answer_extractor() for each in pair if scope.has_clients]
-    product = Product(old, new, values, pair.sources.ran, laws, answers)
+    product = Product(old, new, values, pair.sources.ran, invariants, answers)
     first = tuple(
         place
-        for part in sorted(product.shared)
-        for place in values.diff(old.initial[part], new.initial[part], part)
+        for variable in sorted(product.shared)
+        for place in values.diff(old.initial[variable], new.initial[variable], variable)
     )
     if first:
         start = StepEnd("the initial state", {})
@@ -94,14 +101,17 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
         yield Gap("law", name, f"only one version lets {', '.join(excused)} pass in this scope")
     for side, own, other in zip(SIDES, (old, new), (new, old), strict=True):
         only = f"only the {side} version"
-        if parts := sorted(own.initial.keys() - other.initial.keys()):
-            yield Gap("scope", name, f"{only} has the parts {', '.join(parts)}")
+        if variables := sorted(own.initial.keys() - other.initial.keys()):
+            yield Gap("scope", name, f"{only} has the parts {', '.join(variables)}")
         if not pair.sources.paths:
             continue
-        laws = {law.name for law in scope_cases.all_laws_as_broken(own)} - {
-            law.name for law in scope_cases.all_laws_as_broken(other)
+        invariants = {invariant.name for invariant in scope_cases.all_invariants_as_broken(own)} - {
+            invariant.name for invariant in scope_cases.all_invariants_as_broken(other)
         }
-        yield from (Gap("law", law, f"checked in some scopes by {only}") for law in sorted(laws))
+        yield from (
+            Gap("law", invariant, f"checked in some scopes by {only}")
+            for invariant in sorted(invariants)
+        )
         if fair := sorted(own.fair - other.fair):
             yield Gap("scope", name, f"{only} is fair to {', '.join(fair)}")
 
@@ -150,7 +160,7 @@ class ScopeComparison:
             with record_calls(version) as made:
                 again()
             calls.append(made)
-        otherwise = Origin(f"the rule {parting.rule}", "", fallback_clauses(*calls))
+        otherwise = Origin(f"the rule {parting.rule}", "", fallback_spec_rules(*calls))
         return find_cause(self.pair, calls[0], calls[1], otherwise)
 
     def _repeats_of(self, parting: Divergence) -> Sequence[Callable[[], object]]:
@@ -234,18 +244,18 @@ def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results
     """
     try:
         broken = ScopeRun(case, stage).result().broken
-    except ModelError as error:  # a law may raise on values that the change made possible
+    except ModelError as error:  # an invariant may raise on values that the change made possible
         return results.VersionEnding(None, (str(error),))
-    laws = tuple(each.law for each in broken)
-    world = version.case_setup(case.world.scope)
-    if world is None or not case.steps:
-        return results.VersionEnding(None, laws)
-    if version.finding is not None:  # such a case is judged by the finding's law alone
+    invariants = tuple(each.invariant for each in broken)
+    setup = version.case_setup(case.setup.scope)
+    if setup is None or not case.steps:
+        return results.VersionEnding(None, invariants)
+    if version.finding is not None:  # such a case is judged by the finding's invariant alone
         alone = (
-            version["remedied_model"](version.finding) if world.remedy else version.finding.build()
+            version["remedied_model"](version.finding) if setup.remedy else version.finding.build()
         )
         broken = ScopeRun(case, CaseModel(alone, stage.show)).result().broken
-    breaks = Breaks(broken[0].law, broken[0].step) if broken and broken[0].step else None
+    breaks = Breaks(broken[0].invariant, broken[0].step) if broken and broken[0].step else None
     return results.VersionEnding(
-        None, laws, case_to_toml(replace(case, world=world, breaks=breaks))
+        None, invariants, case_to_toml(replace(case, setup=setup, breaks=breaks))
     )

@@ -16,7 +16,13 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import LawReport, Limits, Report, Trace, collector_paused
+from malachi_model.checker.search.report import (
+    InvariantReport,
+    Limits,
+    Report,
+    Trace,
+    collector_paused,
+)
 from malachi_model.checker.search.traces import first_move, trace_of_moves
 from malachi_model.checker.support.checkouts import ignored_edited_file
 from malachi_model.checker.support.differences import diff_lines, shown
@@ -58,7 +64,7 @@ class Reachable:
         own = [at for at, state in enumerate(self.states) if state not in known]
         rows = self.run.path_to(min(own, default=0))
         way = [first_move(self.run.tables, *pair) for pair in pairwise(rows)]
-        return len(own), trace_of_moves(self.model, way, LawReport("", "", "", "holds"))
+        return len(own), trace_of_moves(self.model, way, InvariantReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
         """Yield how many states are `new` or `lost` (as `word` says), and the run to the first."""

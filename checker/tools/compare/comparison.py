@@ -118,7 +118,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     gaps = [
         *result.gaps,
         *pair.sources.gaps({*result.probes}, is_imported),
-        *changed_clause_gaps(pair),
+        *changed_spec_rule_gaps(pair),
     ]
     result.gaps = [*dict.fromkeys(gaps)]
     ran = {pair.sources.probes[number].function for number in result.probes}
@@ -289,7 +289,7 @@ def describe_error(pair: Pair, error: BaseException) -> str:
 
 
 def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDifference]:
-    """Merge the differences that have the same cause, and sort the result by clause.
+    """Merge the differences that have the same cause, and sort the result by rule.
 
     Differences of unlike kinds that were found in scopes stay separate. A merged one keeps the
     shortest example run, preferring one from a scope.
@@ -300,7 +300,12 @@ def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDiff
             if kept.cause.is_like(each.cause) and (kept.kind == each.kind or not each.scopes):
                 scopes = tuple(dict.fromkeys(kept.scopes + each.scopes))
                 told = {*kept.new.breaks, *dict(kept.also_breaks), *each.old.breaks}
-                more = [(law, x) for law in each.new.breaks if law not in told for x in each.scopes]
+                more = [
+                    (invariant, x)
+                    for invariant in each.new.breaks
+                    if invariant not in told
+                    for x in each.scopes
+                ]
                 played = kept.scenarios + each.scenarios
                 broken = (*kept.also_breaks, *more)
                 found[at] = replace(kept, scopes=scopes, scenarios=played, also_breaks=broken)
@@ -310,8 +315,8 @@ def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDiff
     return sorted(found, key=lambda each: (not each.cause.clauses, each.cause.clauses))
 
 
-def clause_sentences(version: SpecVersion) -> dict[str, str]:
-    """Return the sentence of each clause of a version, by clause id."""
+def spec_rule_sentences(version: SpecVersion) -> dict[str, str]:
+    """Return the sentence of each rule of a version, by rule id."""
     try:
         return {each.id: each.sentence for each in version.module("spec.clauses").clauses()}
     except (OSError, ValueError, LookupError) as error:
@@ -319,24 +324,24 @@ def clause_sentences(version: SpecVersion) -> dict[str, str]:
         raise CommandError(said) from None
 
 
-def invariant_clauses(pair: Pair, result: Comparison) -> dict[str, str]:
-    """Return the first clause that each broken invariant cites, by the invariant's name."""
+def invariant_spec_rules(pair: Pair, result: Comparison) -> dict[str, str]:
+    """Return the first rule that each broken invariant cites, by the invariant's name."""
     names = {name for each in result.differences for name in each.broken}
     if not names:
         return {}
-    clauses: dict[str, str] = {}
+    rule_ids: dict[str, str] = {}
     for root in dict.fromkeys(pair.sources.roots):
         for page in (*python_files(root, "spec"), *python_files(root, "checker")):
             source = page.read_bytes()
             if any(f"def {name}(".encode(errors="replace") in source for name in names):
                 cited = citations_in_file(page, page.name)
-                clauses |= {at.function: ids[0] for at, ids in cited if at.function in names}
-    return clauses
+                rule_ids |= {at.function: ids[0] for at, ids in cited if at.function in names}
+    return rule_ids
 
 
-def changed_clause_gaps(pair: Pair) -> Iterator[Gap]:
-    """Yield a "not compared" note for each clause that was added, removed or reworded."""
-    old, new = map(clause_sentences, pair)
+def changed_spec_rule_gaps(pair: Pair) -> Iterator[Gap]:
+    """Yield a "not compared" note for each rule that was added, removed or reworded."""
+    old, new = map(spec_rule_sentences, pair)
     for name in old | new:
         if old.get(name) != new.get(name):
             said = "added" if name not in old else "removed" if name not in new else "reworded"

@@ -50,18 +50,18 @@ Block = tuple[Literal["heading", "line", "list", "run"], Sequence[str]]
 
 @dataclass(frozen=True, slots=True)
 class ComparisonReport:
-    """The result of a comparison, with the names and clause texts needed to print it."""
+    """The result of a comparison, with the names and rule texts needed to print it."""
 
     old: str
     new: str
     result: results.Comparison
     conclusion: Conclusion
     sentences: Mapping[str, str]
-    """The sentence of each clause, by clause id."""
+    """The sentence of each rule, by rule id."""
     is_identical: bool = False
     is_verbose: bool = False
-    invariant_clauses: Mapping[str, str] = field(default_factory=dict)
-    """The clause of each broken invariant, by the invariant's name."""
+    invariant_spec_rules: Mapping[str, str] = field(default_factory=dict)
+    """The rule of each broken invariant, by the invariant's name."""
 
     def as_json(self) -> dict[str, object]:
         """Return the whole report as a JSON object."""
@@ -115,11 +115,13 @@ class ComparisonReport:
         numbered = enumerate(result.differences, 1)
         for cited, members in groupby(numbered, lambda each: each[1].cause.clauses):
             group = list(members)
-            laws = (law for _, each in group for law in each.broken)
-            broken = (self.invariant_clauses[x] for x in laws if x in self.invariant_clauses)
-            clauses = dict.fromkeys((*cited, *broken))
-            yield "heading", [", ".join(clauses) or "Without a rule"]
-            known = [each for each in clauses if each in self.sentences]
+            invariants = (invariant for _, each in group for invariant in each.broken)
+            broken = (
+                self.invariant_spec_rules[x] for x in invariants if x in self.invariant_spec_rules
+            )
+            rule_ids = dict.fromkeys((*cited, *broken))
+            yield "heading", [", ".join(rule_ids) or "Without a rule"]
+            known = [each for each in rule_ids if each in self.sentences]
             yield "list", self._abridged([f"{each}: {self.sentences[each]}" for each in known])
             for number, each in group:
                 place = f" ({each.cause.place})" if each.cause.place else ""
@@ -188,17 +190,21 @@ class ComparisonReport:
         yield from (f"     {each}" for each in self._abridged(values))
         for side, ending in zip(results.SIDES, (found.old, found.new), strict=True):
             if ending.breaks:
-                laws = ", ".join(map(self._with_clause, ending.breaks))
-                yield f"In the {side} version this run breaks {laws}."
-        for law, scope in found.also_breaks:
-            yield f"Its run in {scope} breaks {self._with_clause(law)} in the new version."
+                invariants = ", ".join(map(self._with_spec_rule, ending.breaks))
+                yield f"In the {side} version this run breaks {invariants}."
+        for invariant, scope in found.also_breaks:
+            yield f"Its run in {scope} breaks {self._with_spec_rule(invariant)} in the new version."
         for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
             if names:
                 yield f"Shows in {counted(len(names), noun)}: {', '.join(self._abridged(names))}"
 
-    def _with_clause(self, law: str) -> str:
-        """Return the name of an invariant, followed by its clause if that is known."""
-        return f"{law} [{self.invariant_clauses[law]}]" if law in self.invariant_clauses else law
+    def _with_spec_rule(self, invariant: str) -> str:
+        """Return the name of an invariant, followed by its rule if that is known."""
+        return (
+            f"{invariant} [{self.invariant_spec_rules[invariant]}]"
+            if invariant in self.invariant_spec_rules
+            else invariant
+        )
 
 
 def cut_at_word(line: str) -> str:

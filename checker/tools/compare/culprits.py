@@ -1,4 +1,4 @@
-"""Finds the function that makes two versions behave differently, and the clauses it cites.
+"""Finds the function that makes two versions behave differently, and the rules it cites.
 
 Both versions take the step again while their calls are recorded. The cause is the first function
 whose result differs from the other version's for the same arguments.
@@ -36,7 +36,7 @@ class FunctionCall:
     path: str
     code: CodeType
     clauses: tuple[str, ...]
-    """The clause ids that the function's docstring begins with.
+    """The rule ids that the function's docstring begins with.
 
     If it has none, these are the ids of the nearest caller that has some.
     """
@@ -62,8 +62,8 @@ class CallValues(ValueComparer):
         return callable(value) or (value is not None and type(value).__eq__ is object.__eq__)
 
 
-def clauses_of(code: CodeType) -> tuple[str, ...]:
-    """Return the clause ids, such as `ROL-6`, with which a function's docstring begins."""
+def spec_rules_of(code: CodeType) -> tuple[str, ...]:
+    """Return the rule ids, such as `ROL-6`, with which a function's docstring begins."""
     found = CITED.match(str(next(iter(code.co_consts), "")))
     return tuple(found[1].split(", ")) if found else ()
 
@@ -81,8 +81,8 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
         if not is_recorded or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
             return
         if event == "call":
-            clauses = clauses_of(code) or (stack[-1].clauses if stack else ())
-            stack.append(FunctionCall(path, code, clauses, dict(frame.f_locals)))
+            spec_rules = spec_rules_of(code) or (stack[-1].clauses if stack else ())
+            stack.append(FunctionCall(path, code, spec_rules, dict(frame.f_locals)))
         elif event == "return":
             stack[-1].answer = answer
             calls.append(stack.pop())
@@ -116,15 +116,19 @@ def find_cause(
     return suspect or otherwise
 
 
-def fallback_clauses(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -> tuple[str, ...]:
-    """Return the clauses to cite for a difference when its causing function is unknown.
+def fallback_spec_rules(
+    old: Sequence[FunctionCall], new: Sequence[FunctionCall]
+) -> tuple[str, ...]:
+    """Return the rules to cite for a difference when its causing function is unknown.
 
     `old` and `new` are the function calls of each version. If some repair functions ran in only one
-    version, their clauses are returned. Otherwise the clauses are those of the last call that cites
+    version, their rules are returned. Otherwise the rules are those of the last call that cites
     any.
     """
     before, after = (
-        dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))
+        dict.fromkeys(
+            one for each in made if each.path == REPAIRS for one in spec_rules_of(each.code)
+        )
         for made in (old, new)
     )
     differing = (each for each in before | after if (each in before) != (each in after))
@@ -149,5 +153,5 @@ def cause_of_overlay(version: SpecVersion) -> Origin:
         return Origin(version.name, FINDINGS, version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__
     return FunctionCall(
-        version.path_of(code.co_filename) or "", code, clauses_of(code), {}
+        version.path_of(code.co_filename) or "", code, spec_rules_of(code), {}
     ).as_cause()

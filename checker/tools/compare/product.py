@@ -97,7 +97,7 @@ class Product:
         new: Model,
         values: ValueComparer,
         ran: set[int],
-        laws: Collection[str] = (),
+        invariants: Collection[str] = (),
         answers: Sequence[Answers] = (),
     ) -> None:
         self.values, self.ran, self.answers = values, ran, answers
@@ -117,8 +117,10 @@ class Product:
             for name in {**new.initial, **old.initial}
         }
         pairs = ((one, other) for one in old.step_laws for other in new.step_laws)
-        self.step_laws = [
-            (one, other) for one, other in pairs if one.name == other.name and one.name in laws
+        self.step_invariants = [
+            (one, other)
+            for one, other in pairs
+            if one.name == other.name and one.name in invariants
         ]
         before, after = ({step.name: step for step in each.steps} for each in (old, new))
         self.joints: list[Joint] = [
@@ -128,7 +130,7 @@ class Product:
             JointInvariant(self, one, other)
             for one in old.laws
             for other in new.laws
-            if one.name == other.name and one.name in laws
+            if one.name == other.name and one.name in invariants
         )
         self.model = Model(new.name, self.initial, tuple(each.step() for each in self.joints))
 
@@ -254,14 +256,21 @@ class JointInvariant(Joint):
     This also compares those query functions of the frontend that only invariants call.
     """
 
-    def __init__(self, product: Product, *laws: Law) -> None:
+    def __init__(self, product: Product, *invariants: Law) -> None:
         super().__init__(product)
-        self.laws, self.name, self.reads = laws, laws[0].name, union(law.reads for law in laws)
+        self.invariants, self.name, self.reads = (
+            invariants,
+            invariants[0].name,
+            union(invariant.reads for invariant in invariants),
+        )
 
     def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Yield a divergence if the invariant holds in only one version."""
-        pairs = zip(self.laws, states, strict=True)
-        asks = [partial(law.holds, *(state[name] for name in law.reads)) for law, state in pairs]
+        pairs = zip(self.invariants, states, strict=True)
+        asks = [
+            partial(invariant.holds, *(state[name] for name in invariant.reads))
+            for invariant, state in pairs
+        ]
         return compare_verdicts(Divergence("law", None, self.name, (None, None)), asks)
 
 
@@ -349,11 +358,14 @@ class JointStep(Joint):
         self, states: list[Parts], ends: tuple[StepEnd, StepEnd]
     ) -> Iterator[Divergence]:
         """Yield a divergence for each step invariant that holds in only one version."""
-        for laws in self.product.step_laws:
+        for invariants in self.product.step_invariants:
             asks = [
-                partial(satisfies, *x) for x in zip(laws, self.steps, states, ends, strict=True)
+                partial(satisfies, *x)
+                for x in zip(invariants, self.steps, states, ends, strict=True)
             ]
-            yield from compare_verdicts(Divergence("law", self.name, laws[0].name, ends), asks)
+            yield from compare_verdicts(
+                Divergence("law", self.name, invariants[0].name, ends), asks
+            )
 
 
 def possible_pairings(
@@ -370,8 +382,10 @@ def possible_pairings(
     return ((ends, is_loose) for is_loose in (False, True) for ends in pairs)
 
 
-def satisfies(law: StepLaw, step: Step | None, state: Parts, end: StepEnd) -> bool:
+def satisfies(invariant: StepLaw, step: Step | None, state: Parts, end: StepEnd) -> bool:
     """Return whether an outcome of a step satisfies a step invariant."""
     assert step is not None, "it has an outcome"
     before = {name: state[name] for name in step.reads}
-    return not applies_to_step(law, step) or law.holds(step, before, {**before, **end.written})
+    return not applies_to_step(invariant, step) or invariant.holds(
+        step, before, {**before, **end.written}
+    )

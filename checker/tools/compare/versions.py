@@ -194,6 +194,12 @@ class SpecVersion:
         return Setup(scope, **{key: pinned.name}) if pinned.scope == scope else None
 
 
+def invariant_of(finding: Any) -> str:  # noqa: ANN401 - of either version
+    """Return the invariant that a finding violates. Older versions call this field `law`."""
+    name: str = finding.invariant if hasattr(finding, "invariant") else finding.law
+    return name
+
+
 def importer_for(sources: Sources, side: int) -> CheckoutImporter:
     """Return the importer of one version, whose changed code reports when it runs."""
     root, package = sources.roots[side], PACKAGES[side]

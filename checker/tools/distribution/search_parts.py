@@ -15,7 +15,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import LawReport, Report, Trace
+from malachi_model.checker.search.report import InvariantReport, Report, Trace
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.errors import InternalError
@@ -66,7 +66,7 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
     """
     stops = [MISSING] * is_missing + [each.stopped_by for each in reports if each.stopped_by]
     first = reports[0]
-    laws = zip(*(each.laws for each in reports), strict=True)
+    invariants = zip(*(each.laws for each in reports), strict=True)
     dead = (name for name in first.dead_rules if all(name in each.dead_rules for each in reports))
     return replace(
         first,
@@ -77,7 +77,7 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
         depth=max(each.depth for each in reports),
         seconds=sum(each.seconds for each in reports),
         rule_calls=sum(each.rule_calls for each in reports),
-        laws=tuple(_merge_invariant_reports(each, is_whole=not stops) for each in laws),
+        laws=tuple(_merge_invariant_reports(each, is_whole=not stops) for each in invariants),
         dead_rules=() if stops else tuple(dead),
         layers=(),
         known=tuple(
@@ -86,17 +86,19 @@ def merge_reports(reports: Sequence[Report], *, is_missing: bool) -> Report:
     )
 
 
-def _merge_invariant_reports(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
+def _merge_invariant_reports(
+    invariants: Sequence[InvariantReport], *, is_whole: bool
+) -> InvariantReport:
     """Merge an invariant's reports from all parts; the verdict is `holds` if `is_whole`."""
-    cases = [each.cases for each in laws if each.cases is not None]
-    met = [each.met for each in laws if each.met is not None]
+    cases = [each.cases for each in invariants if each.cases is not None]
+    met = [each.met for each in invariants if each.met is not None]
     return replace(
-        laws[0],
+        invariants[0],
         verdict="holds" if is_whole else "unfinished",
         cases=sum(cases) if cases else None,
         met=sum(met) if met else None,
-        is_all=all(each.is_all for each in laws),
-        but_for=tuple(sorted({name for each in laws for name in each.but_for})),
+        is_all=all(each.is_all for each in invariants),
+        but_for=tuple(sorted({name for each in invariants for name in each.but_for})),
     )
 
 
@@ -108,9 +110,14 @@ def merge_broken_reports(whole: Model, reports: Sequence[Report]) -> Report:
     traced = [(_moves_of(whole, each.trace), each.trace, each) for each in reports if each.trace]
     moves, trace, report = min(traced, key=lambda each: (len(each[0]), each[0]))
     shortest = (each for found, _, each in traced if len(found) == len(moves))
-    broken = {law.name: law for each in shortest for law in each.laws if law.verdict == "broken"}
-    laws = tuple(broken.get(law.name, law) for law in report.laws)
-    return replace(report, laws=laws, trace=trace_of_moves(whole, moves, trace.law))
+    broken = {
+        invariant.name: invariant
+        for each in shortest
+        for invariant in each.laws
+        if invariant.verdict == "broken"
+    }
+    invariants = tuple(broken.get(invariant.name, invariant) for invariant in report.laws)
+    return replace(report, laws=invariants, trace=trace_of_moves(whole, moves, trace.law))
 
 
 def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:

@@ -43,56 +43,67 @@ def known_names() -> Iterator[str]:
     yield from proved_only_invariants()
 
 
-def invariants_of_clause(name: str) -> tuple[str, ...]:
-    """Return the names of a clause's invariants, preferring those that a search checks.
+def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
+    """Return the names of a rule's invariants, preferring those that a search checks.
 
-    Given the id of a property in `spec/properties.md`, such as `S6`, return those of all clauses
+    Given the id of a property in `spec/properties.md`, such as `S6`, return those of all rules
     that cite the property.
     """
     wanted = name.upper()
     ids = {each.id for each in clauses() if wanted == each.id or wanted in each.properties}
     if not ids:
         return ()
-    judged = tuple(law.name for law in searched_invariants().values() if law.clause in ids)
-    own = tuple(each for each in judged if each not in HARMS)  # a harm is about many clauses
+    judged = tuple(
+        invariant.name for invariant in searched_invariants().values() if invariant.clause in ids
+    )
+    own = tuple(each for each in judged if each not in HARMS)  # a harm is about many rules
     return (
         own
-        or tuple(law.name for law in proved_only_invariants().values() if law.clause in ids)
+        or tuple(
+            invariant.name
+            for invariant in proved_only_invariants().values()
+            if invariant.clause in ids
+        )
         or judged
     )
 
 
-def explain_invariant(law: KnownInvariant) -> explanations.Explanation:
+def explain_invariant(invariant: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant, with an example that breaks it if one is known.
 
     The example is the defect with the shortest run, or else a finding.
     """
-    defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
-    if law.name in HARMS and not defects:
-        defects = list(witness_defects(law.name))
-    breakers = defects + [each for each in FINDINGS if each.law == law.name]
-    searched = format_scopes(law.scopes) or "counterexamples only"
-    facts = [*precondition_facts(law), ("searched in", searched)]
-    facts += [proof_fact(law.name)]
+    defects = sorted((d for d in DEFECTS if d.caught_by == invariant.name), key=lambda d: d.steps)
+    if invariant.name in HARMS and not defects:
+        defects = list(witness_defects(invariant.name))
+    breakers = defects + [each for each in FINDINGS if each.invariant == invariant.name]
+    searched = format_scopes(invariant.scopes) or "counterexamples only"
+    facts = [*precondition_facts(invariant), ("searched in", searched)]
+    facts += [proof_fact(invariant.name)]
     facts += [("violated by", explanations.heading_of(each.name, each.title)) for each in breakers]
     return explanations.Explanation(
         kind="law",
-        name=law.name,
+        name=invariant.name,
         title="",
-        words=law.sentence,
-        law=law,
+        words=invariant.sentence,
+        invariant=invariant,
         facts=tuple(facts),
         changed=tuple(explanations.replacement_places(defects[0])) if defects else (),
         shown_by=next(iter(breakers), None),
     )
 
 
-def explain_proved_invariant(law: KnownInvariant) -> explanations.Explanation:
+def explain_proved_invariant(invariant: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant that is only proved, and checked in no scope."""
     facts = (("searched in", "no scope: only `malachi-model prove` checks it"),)
-    with_proof = (*facts, proof_fact(law.name))
+    with_proof = (*facts, proof_fact(invariant.name))
     return explanations.Explanation(
-        kind="law", name=law.name, title="", words=law.sentence, law=law, facts=with_proof
+        kind="law",
+        name=invariant.name,
+        title="",
+        words=invariant.sentence,
+        invariant=invariant,
+        facts=with_proof,
     )
 
 
@@ -102,33 +113,36 @@ def format_scopes(scopes: tuple[str, ...]) -> str:
     return ", ".join(scopes) if more <= 1 else f"{', '.join(scopes[:FIRST])} and {more} more scopes"
 
 
-def precondition_facts(law: KnownInvariant) -> Iterator[tuple[str, str]]:
+def precondition_facts(invariant: KnownInvariant) -> Iterator[tuple[str, str]]:
     """Yield an invariant's precondition, and the default scopes in which that never holds."""
-    premise = premises().get(law.name)
-    if premise is not None:
-        yield "it applies", f"where {premise.words}" if premise.words else "always"
+    precondition = premises().get(invariant.name)
+    if precondition is not None:
+        yield "it applies", f"where {precondition.words}" if precondition.words else "always"
     idle: dict[str, list[str]] = {}
-    for scope in law.scopes:
-        reason = why_vacuous(scope, law.name)
+    for scope in invariant.scopes:
+        reason = why_vacuous(scope, invariant.name)
         if reason:
             idle.setdefault(reason, []).append(scope)
     yield from (("but not in", f"{', '.join(scopes)}: {said}") for said, scopes in idle.items())
 
 
-def proof_fact(law: str) -> tuple[str, str]:
+def proof_fact(invariant: str) -> tuple[str, str]:
     """Return a (label, text) pair that says whether an invariant is proved, or only searched."""
     from malachi_model.checker.prove.documented.obligations import invariant_names  # noqa: PLC0415 - the solver is slow to import
 
-    if law in invariant_names():
-        return "proved", f"for every integer: malachi-model prove {law}"
+    if invariant in invariant_names():
+        return "proved", f"for every integer: malachi-model prove {invariant}"
     return "not proved", "it is only searched, within the limits of these scopes"
 
 
 @cache
 def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
-    from malachi_model.checker.prove.documented.obligations import invariant_clause, invariant_names  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.prove.documented.obligations import (  # noqa: PLC0415 - slow to import
+        invariant_names,
+        invariant_spec_rule,
+    )
 
     known = (name for name in spec_invariant_names() if name in invariant_names())
     names = (name for name in known if name not in searched_invariants())
-    return {name: KnownInvariant(name, invariant_clause(name), in_words(name)) for name in names}
+    return {name: KnownInvariant(name, invariant_spec_rule(name), in_words(name)) for name in names}

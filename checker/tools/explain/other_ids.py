@@ -1,4 +1,4 @@
-"""Describes the ids that have no counterexample of their own, such as holes, scopes and calls.
+"""Describes the ids that have no counterexample of their own, such as bugs, scopes and calls.
 
 One id may be of several kinds: `read` is a scope, a call and a check of event logs.
 """
@@ -23,7 +23,7 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BR
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.malachi.calls.calls import CALLS, PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
@@ -40,7 +40,7 @@ from malachi_model.checker.model.target.invariants.statements import (
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
 from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.log_report import LAWS
+from malachi_model.checker.observe.logs.log_report import INVARIANTS
 from malachi_model.checker.report.lookup import glossary
 from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
@@ -52,7 +52,7 @@ from malachi_model.checker.report.target.target_defects import TargetResult, pla
 from malachi_model.checker.report.target.target_runs import script_lines
 from malachi_model.checker.report.target.target_stories import counterexample_lines
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explain.by_name import invariants_of_clause
+from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
@@ -110,26 +110,28 @@ class Catalogue:
         return IdEntry(self.kind, name, tuple(facts))
 
 
-def clause_sentences(ids: Iterable[str]) -> Facts:
-    """Yield the pair ("rule", id and sentence) for each clause id."""
+def spec_rule_sentences(ids: Iterable[str]) -> Facts:
+    """Yield the pair ("rule", id and sentence) for each spec rule id."""
     return (("rule", f"{each}: {sentence_of(each)}") for each in ids)
 
 
-def clause_titles(found: Iterable[Clause]) -> Facts:
-    """Yield (id, title) for each clause."""
+def spec_rule_titles(found: Iterable[Clause]) -> Facts:
+    """Yield (id, title) for each rule."""
     return ((each.id, each.title) for each in found)
 
 
-def describe_clause(name: str) -> Facts:
-    """Describe a clause of the specification."""
-    (clause,) = find(name).clauses
-    yield "rule", f"{clause.title}: {clause.sentence}"
-    yield "why", clause.why
-    yield from (("property", f"{each}: {properties()[each]}") for each in clause.properties)
+def describe_spec_rule(name: str) -> Facts:
+    """Describe a rule of the specification."""
+    (spec_rule,) = find(name).clauses
+    yield "rule", f"{spec_rule.title}: {spec_rule.sentence}"
+    yield "why", spec_rule.why
+    yield from (("property", f"{each}: {properties()[each]}") for each in spec_rule.properties)
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
-    judges = target_invariants_of(name) if clause.chapter == TARGET else invariants_of_clause(name)
-    yield "invariants", ", ".join(judges) or "none; tests check this rule"
-    yield "more", f"malachi-model spec {clause.page}"
+    invariants = (
+        target_invariants_of(name) if spec_rule.chapter == TARGET else invariants_of_spec_rule(name)
+    )
+    yield "invariants", ", ".join(invariants) or "none; tests check this rule"
+    yield "more", f"malachi-model spec {spec_rule.page}"
 
 
 TARGET_DEFECT = "defect of the target"
@@ -147,14 +149,14 @@ def describe_target_defect(name: str) -> Facts:
     defect = result.defect
     yield "defect", f"{defect.name} {defect.title}, of the {defect.role}"
     yield "the change", defect.change
-    yield from clause_sentences([defect.clause])
+    yield from spec_rule_sentences([defect.clause])
     yield "the run", defect.shown_in.arrange.__doc__ or ""
     yield "changed", result.problem or ""
     if result.run.broken:
         player = result.run.player
         yield "cluster", wording.layout_text(player.network.layout)
         yield from ((f"step {at}", it) for at, it in enumerate(script_lines(result.run), 1))
-        yield from (("harm", it) for it in wording.harm_lines(player.played, player.breaches))
+        yield from (("harm", it) for it in wording.harm_lines(player.played, player.violations))
     yield "more", f"malachi-model explore {defect.name}"
 
 
@@ -178,23 +180,23 @@ def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[s
 
 
 def describe_property(name: str) -> Facts:
-    """Describe a high-level property, which several clauses guarantee together."""
+    """Describe a high-level property, which several rules guarantee together."""
     yield "property", properties()[name]
-    yield from clause_titles(find(name).clauses)
-    yield "invariants", ", ".join(invariants_of_clause(name))
+    yield from spec_rule_titles(find(name).clauses)
+    yield "invariants", ", ".join(invariants_of_spec_rule(name))
     yield "more", f"malachi-model spec {name}"
 
 
 def describe_chapter(name: str) -> Facts:
-    """Describe a chapter by its first paragraph and its clauses."""
+    """Describe a chapter by its first paragraph and its rules."""
     paragraphs = (each for each in page(name).split("\n\n") if not each.startswith(("#", "|")))
     yield "about", next(paragraphs, "")
-    yield from clause_titles(find(name).clauses)
+    yield from spec_rule_titles(find(name).clauses)
     yield "read it", f"malachi-model spec {name}"
 
 
-def describe_hole(name: str) -> Facts:
-    """Describe a hole of the protocol with its findings, or another bug of Malachi."""
+def describe_protocol_bug(name: str) -> Facts:
+    """Describe a bug of the protocol with its findings, or another bug of Malachi."""
     subject = SUBJECTS[name]
     lines = finding_lines(subject)
     yield "the bug", subject.title
@@ -204,13 +206,15 @@ def describe_hole(name: str) -> Facts:
 
 
 def describe_repair(name: str) -> Facts:
-    """Describe a repair, with the holes that it helps to close."""
-    yield from clause_sentences([REPAIRS[name].clause])
+    """Describe a repair, with the bugs that it helps to close."""
+    yield from spec_rule_sentences([REPAIRS[name].clause])
     yield "why", find(REPAIRS[name].clause).clauses[0].why
     yield "needs", ", ".join(repairs_needed_by(name))
     if name in STEPS:
         yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
-    yield from (("fixes", f"{it.name}: {it.title}") for it in HOLES if name in it.repairs)
+    yield from (
+        ("fixes", f"{it.name}: {it.title}") for it in RANKED_PROTOCOL_BUGS if name in it.repairs
+    )
     yield "try it", f"malachi-model check --repairs {name}"
 
 
@@ -231,12 +235,12 @@ def describe_assumption(name: str) -> Facts:
     """Describe an assumption, given its id or its title."""
     found = next(each for each in ASSUMPTIONS if name in {each.name, each.title})
     yield "assumption", f"{found.name} {found.title}: {found.sentence}"
-    yield from clause_sentences([found.clause])
+    yield from spec_rule_sentences([found.clause])
     yield "without it", found.without
     yield "clients see", found.clients_see
     if found.in_malachi:
         yield "in Malachi", found.in_malachi
-    yield "it violates", found.law or f"no invariant in the scope {found.scope}"
+    yield "it violates", found.invariant or f"no invariant in the scope {found.scope}"
     yield "search it", f"malachi-model assumptions {found.name}"
 
 
@@ -275,7 +279,7 @@ def describe_scenario(name: str) -> Facts:
         yield "about", scenario.about
         yield "profiles", ", ".join(scenario.reported_profiles)
         yield "calls", ", ".join(sorted(scenario.ops))
-        yield from clause_sentences(scenario.clauses)
+        yield from spec_rule_sentences(scenario.clauses)
     yield "run it", f"malachi-model conform run {options}"
 
 
@@ -303,7 +307,7 @@ def faulty_broker_names() -> Iterator[str]:
 def describe_broker(name: str) -> Facts:
     """Describe a defective frontend, given its id or its title."""
     broker = next(it for it in FAULTY_BROKERS if name in {it.name, it.title})
-    said = broker.sentence or f"the reference itself, with its known bug {broker.hole}"
+    said = broker.sentence or f"the reference itself, with its known bug {broker.protocol_bug}"
     yield "the defect", f"{broker.name} {broker.title}: {said}"
     yield "in the calls", ", ".join(broker.calls)
     served = f"malachi-model conform serve --wrong {broker.name}"
@@ -323,20 +327,25 @@ def describe_deviation(name: str) -> Facts:
     deviation = next(each for each in known_deviations().kinds if each.name == name)
     yield "in the call", deviation.call
     yield "reason", deviation.reason
-    yield from clause_sentences([deviation.clause])
+    yield from spec_rule_sentences([deviation.clause])
 
 
 def describe_log_check(name: str) -> Facts:
     """Describe a check that `judge` applies to event logs."""
-    yield "it checks", LAWS[name].sentence
-    yield "kinds to log", ", ".join(LAWS[name].kinds) or "any kind of a frontend's calls"
+    yield "it checks", INVARIANTS[name].sentence
+    yield "kinds to log", ", ".join(INVARIANTS[name].kinds) or "any kind of a frontend's calls"
     yield "require it", f"malachi-model judge --require {name} FILE..."
 
 
 def describe_event(name: str) -> Facts:
     """Describe an event of a store or of the control plane in an event log."""
     yield "logged by", "the control plane" if KIND_OF[name] == "command" else "a store"
-    yield "checks", ", ".join(law for law, each in LAWS.items() if KIND_OF[name] in each.kinds)
+    yield (
+        "checks",
+        ", ".join(
+            invariant for invariant, each in INVARIANTS.items() if KIND_OF[name] in each.kinds
+        ),
+    )
     yield "its fields", "malachi-model schema events"
 
 
@@ -346,11 +355,11 @@ def describe_anomaly(name: str) -> Facts:
 
 
 def docstring_facts(function: Callable[..., object]) -> Facts:
-    """Yield the first paragraph of a function's docstring, and the clauses that it cites."""
+    """Yield the first paragraph of a function's docstring, and the rules that it cites."""
     doc = function.__doc__ or ""
     yield "about", first_paragraph(doc)
     ids = re.findall(r"[A-Z]{3}-\d+", found[0]) if (found := CITED.search(doc)) else []
-    yield from clause_sentences(ids)
+    yield from spec_rule_sentences(ids)
 
 
 def describe_call(name: str) -> Facts:
@@ -367,17 +376,17 @@ def describe_call(name: str) -> Facts:
 
 
 def mention_catalogue(field: str) -> Catalogue:
-    """Return the `Catalogue` of the names that clauses list under `field`, such as `replies`."""
+    """Return the `Catalogue` of the names that rules list under `field`, such as `replies`."""
 
     def names() -> Iterator[str]:
-        """Yield the names that clauses mention, except the calls, which have their own entries."""
+        """Yield the names that rules mention, except the calls, which have their own entries."""
         found = (name for each in clauses() for name in getattr(each, field))
         return (name for name in found if field != "functions" or name not in CALLS)
 
     def facts(name: str) -> Facts:
-        """Yield the clauses that mention a name, and the command that prints them."""
+        """Yield the rules that mention a name, and the command that prints them."""
         found = [each for each in clauses() if name in getattr(each, field)]
-        yield from clause_titles(found)
+        yield from spec_rule_titles(found)
         yield f"read {counted(len(found), 'rule')}", f"malachi-model spec {name}"
 
     kind = {"functions": "function", "commands": "control plane command", "replies": "reply"}
@@ -409,10 +418,12 @@ def describe_proof_invariant(name: str) -> Facts:
     yield "prove it", "malachi-model prove --repaired -v"
 
 
-def target_invariants_of(clause: str) -> list[str]:
-    """Return the names of the target's invariants that cite a clause."""
+def target_invariants_of(rule_id: str) -> list[str]:
+    """Return the names of the target's invariants that cite a rule."""
     return [
-        name for name, each in TARGET_INVARIANTS.items() if clause in ID.findall(each.__doc__ or "")
+        name
+        for name, each in TARGET_INVARIANTS.items()
+        if rule_id in ID.findall(each.__doc__ or "")
     ]
 
 
@@ -428,7 +439,7 @@ def describe_retired_invariant(name: str) -> Facts:
         "about",
         "It restated these rules. `check` now compares each step with the recorded rules instead.",
     )
-    yield from clause_sentences(RETIRED_INVARIANTS[name])
+    yield from spec_rule_sentences(RETIRED_INVARIANTS[name])
     yield "check an edit", "malachi-model check --protocol target"
 
 
@@ -436,24 +447,28 @@ TARGET_MESSAGES: Mapping[str, type] = {each.__name__: each for each in get_args(
 
 
 def describe_target_message(name: str) -> Facts:
-    """Describe a message of the target protocol, with the clauses that name it."""
+    """Describe a message of the target protocol, with the rules that name it."""
     yield from docstring_facts(TARGET_MESSAGES[name])
     yield "fields", ", ".join(each.name for each in fields(TARGET_MESSAGES[name]))
     rules = find(TARGET).clauses
-    yield from clause_titles(it for it in rules if f"`{name}`" in f"{it.sentence} {it.why}")
+    yield from spec_rule_titles(it for it in rules if f"`{name}`" in f"{it.sentence} {it.why}")
 
 
-CLAUSES = (
-    Catalogue("clause", lambda: (each.id for each in clauses()), describe_clause),
+SPEC_RULES = (
+    Catalogue("clause", lambda: (each.id for each in clauses()), describe_spec_rule),
     Catalogue("property", properties, describe_property),
 )
-"""The catalogues of clauses and properties.
+"""The catalogues of rules and properties.
 
 If such an id has exactly one invariant, `explain` describes that invariant.
 """
 OTHERS = (
-    Catalogue("hole", lambda: (each.name for each in HOLES), describe_hole),
-    Catalogue("bug", lambda: (it.name for it in BUGS.values() if not it.hole), describe_hole),
+    Catalogue("hole", lambda: (each.name for each in RANKED_PROTOCOL_BUGS), describe_protocol_bug),
+    Catalogue(
+        "bug",
+        lambda: (it.name for it in BUGS.values() if not it.protocol_bug),
+        describe_protocol_bug,
+    ),
     Catalogue("repair", REPAIRS.keys, describe_repair),
     Catalogue(
         "remedy", lambda: (it.name + REMEDY for it in FINDINGS if it.remedy), describe_remedy
@@ -482,7 +497,7 @@ OTHERS = (
     Catalogue(
         "known deviation", lambda: (it.name for it in known_deviations().kinds), describe_deviation
     ),
-    Catalogue("check of event logs", LAWS.keys, describe_log_check),
+    Catalogue("check of event logs", INVARIANTS.keys, describe_log_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
     Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),

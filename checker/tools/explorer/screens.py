@@ -8,16 +8,16 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.cases.case_types import Violated
-from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.findings import Finding
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
 from malachi_model.checker.report.malachi.runs.marked_steps import Change, marked_run
-from malachi_model.checker.report.malachi.runs.messages import keep_relevant_holes
+from malachi_model.checker.report.malachi.runs.messages import keep_relevant_bugs
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     diagram_of_steps,
     sequence_svg,
@@ -44,7 +44,7 @@ from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Screen,
     ScreenRequest,
     ShownViolation,
-    clause_violation,
+    spec_rule_violation,
 )
 from malachi_model.checker.tools.explorer.stepping.stages import (
     FAULTS,
@@ -115,16 +115,21 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
 
 
 def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
-    """Return a run's steps for display, with marks for its defect and the holes that matter."""
+    """Return a run's steps for display, with marks for its defect and the bugs that matter."""
     steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
-    kept = keep_relevant_holes(steps, hole_of(walk.rule), violations_of_run(walk.path).keys())
+    kept = keep_relevant_bugs(
+        steps, protocol_bug_of(walk.rule), violations_of_run(walk.path).keys()
+    )
     stage = walk.stage
     if not (isinstance(stage, ModelStepper) and isinstance(evidence_named(walk.rule), Defect)):
         return kept
     correct = walk.subject.stepper_for(subjects.SPECIFIED)
     assert isinstance(correct, ModelStepper), "all rules of a scope have a model"
     moves = tuple(Move(each.step, each.label, each.parts) for each in walk.path[1:])
-    trace, change = Trace(stage.first.parts, moves, NO_LAW), Change(DEFECT, lambda: correct.model)
+    trace, change = (
+        Trace(stage.first.parts, moves, NO_INVARIANT),
+        Change(DEFECT, lambda: correct.model),
+    )
     return tuple(marked_run(stage.model, trace, kept, stage.show, change).steps)
 
 
@@ -143,9 +148,7 @@ def screen_of(walk: Walk) -> Screen:
     subject, guide = walk.subject, guide_of(walk)
     steps = (ShownStep(walk.path[0].label), *shown_steps(walk))
     opened = {
-        at: f"⚠ triggers the known bug {it.holes[0].name}"
-        for at, it in enumerate(steps)
-        if it.holes
+        at: f"⚠ triggers the known bug {it.bugs[0].name}" for at, it in enumerate(steps) if it.bugs
     }
     opened |= {at: "⚠ the defect matters here" for at, it in enumerate(steps) if it.mark}
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
@@ -193,7 +196,7 @@ def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
     frame, other = log.frames[at], open_run.version_warning(link)
     verb = "shows harm" if log.word == "harm" else "is impossible"
     others = tuple((each, labels[each]) for each in log.contradicts)
-    found = [replace(clause_violation(log.at, log.text, log.clause, verb), contradicts=others)]
+    found = [replace(spec_rule_violation(log.at, log.text, log.clause, verb), contradicts=others)]
     flags = dict.fromkeys(log.contradicts, f"≠ contradicts step {log.at}") | {log.at: f"✗ {verb}"}
     if not log.word:
         verdict, found, flags = "".join(log.report[-1:]), [], {}
@@ -236,7 +239,7 @@ def saved_failure(walk: Walk, path: Path) -> list[ShownViolation]:
     if found is None or path[0] is not subject.stepper_for(subject.rule).first:
         return []
     taken = tuple(each.token for each in path[1 : found.step + 1])
-    return [clause_violation(*found)] * (taken == subject.recorded[: found.step])
+    return [spec_rule_violation(*found)] * (taken == subject.recorded[: found.step])
 
 
 def panels_of(walk: Walk) -> list[Panel]:
@@ -265,11 +268,11 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
     """Return one panel: the picture of a state with its verdict."""
     stage, case = walk.subject.stepper_for(rule), walk.subject.case
     broken = list(
-        shown_violations(stage, path, rule, case.breaks.law if case and case.breaks else "")
+        shown_violations(stage, path, rule, case.breaks.invariant if case and case.breaks else "")
     )
     verdict = f"{counted(len(broken), 'invariant')} violated"
     if not broken:
-        judged = len(stage.laws)
+        judged = len(stage.invariants)
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
     failed = saved_failure(walk, path)
     return Panel(
@@ -279,7 +282,7 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         failed + broken,
         [*map(readable, notes), *path[-1].notes],
         _printed_values(stage, path),
-        [f"{in_words(name)} {clause}" for name, clause in stage.laws.items()],
+        [f"{in_words(name)} {rule_id}" for name, rule_id in stage.invariants.items()],
     )
 
 
@@ -294,7 +297,7 @@ def harms_of_run(stage: Stepper, path: Path) -> dict[Violated, Harm | None]:
     """Return the first violation of each invariant that a run breaks, with its harm."""
     # Under other rules, a run repeats its state for each step that cannot happen there.
     return {
-        each: harm_of(stage, list(dict.fromkeys(path[: each.step + 1])), each.law)
+        each: harm_of(stage, list(dict.fromkeys(path[: each.step + 1])), each.invariant)
         for each in violations_of_run(path).values()
     }
 
@@ -316,7 +319,13 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
     def rank(violation: Violated) -> tuple[bool, int, bool, bool, bool]:
         harm = harms[violation]
         marks = [record.mark for record in harm.records] if harm else []
-        return Mark.LOST not in marks, -violation.step, not marks, not harm, violation.law != first
+        return (
+            Mark.LOST not in marks,
+            -violation.step,
+            not marks,
+            not harm,
+            violation.invariant != first,
+        )
 
     for each in sorted(harms, key=rank):
         harm = harms[each]
@@ -325,11 +334,11 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
             if harm
             else f"The cluster does not behave as the rule {each.clause} requires."
         )
-        plain = clause_violation(each.step, said, each.clause)
+        plain = spec_rule_violation(each.step, said, each.clause)
         # A harm that names its records is plainer than any guess at what the violation can cost.
         cost = (
             ""
-            if harm and (harm.records or each.law in GUARANTEES)
+            if harm and (harm.records or each.invariant in GUARANTEES)
             else cost_of(each, rule) or plain.cost
         )
         cause = cause_of(each, rule, path)
@@ -342,9 +351,10 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
 def cost_of(violation: Violated, rule: str) -> str:
     """Return what users see of the finding or assumption behind a violation; "" if it has none."""
     match evidence_named((violation.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
-        case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
-            cost and law == violation.law
-        ):
+        case (
+            Finding(invariant=invariant, seen_as=cost)
+            | Assumption(invariant=invariant, clients_see=cost)
+        ) if cost and invariant == violation.invariant:
             return as_sentence(cost)
         case _:
             return ""

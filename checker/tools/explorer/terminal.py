@@ -181,7 +181,7 @@ def choice_lines(screen: Screen, most: int | None = None) -> Iterator[str]:
 def reason_lines(film: Film) -> Iterator[str]:
     """Yield why the last node of the target acted as it did."""
     for reason in film.reasons:
-        cited = ", ".join(clause.id for clause in reason.clauses) or reason.place
+        cited = ", ".join(spec_rule.id for spec_rule in reason.clauses) or reason.place
         said = " ".join(filter(None, (reason.sentence, *reason.guards)))
         yield f"    {'defect' if reason.is_defect else 'why'} ({cited}): {said}"
     if film.is_at_rest:
@@ -317,7 +317,7 @@ class Terminal:
             "w": menu_lines(screen.switches),
             "o": menu_lines(catalog()),
             "v": (f"{name}: {value}" for name, value in screen.sides[0].values.items()),
-            "i": screen.sides[0].laws,
+            "i": screen.sides[0].invariants,
             "l": [f"#{screen.link}"],
             "s": ["Name the file: s FILE"],
             "x": ["No other rules stand beside: w lists them."],

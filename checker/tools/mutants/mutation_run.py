@@ -413,9 +413,9 @@ def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[C
     """Map each statement to the tests or scopes that execute it, from the coverage records."""
     reaches: dict[Probe, list[Catcher]] = defaultdict(list)
     for each in probed:
-        judge = Catcher(each["name"], each["seconds"], len(each["reached"]))
+        catcher = Catcher(each["name"], each["seconds"], len(each["reached"]))
         for module, line in each["reached"]:
-            reaches[module, line].append(judge)
+            reaches[module, line].append(catcher)
     return dict(reaches)
 
 
@@ -426,22 +426,24 @@ def catchers_of(mutant: Mutant, reaches: Mapping[Probe, Sequence[Catcher]]) -> S
     """
     probe = probe_of(mutant)
     found = {
-        judge
-        for (module, line), judges in reaches.items()
+        catcher
+        for (module, line), catchers in reaches.items()
         if (module, line) == probe or (probe is None and module == mutant.page.name)
-        for judge in judges
+        for catcher in catchers
     }
-    return sorted(found, key=lambda judge: (judge.breadth * (1 + judge.seconds), judge.name))
+    return sorted(
+        found, key=lambda catcher: (catcher.breadth * (1 + catcher.seconds), catcher.name)
+    )
 
 
-def within_budget(judges: Sequence[Catcher]) -> list[Catcher]:
+def within_budget(catchers: Sequence[Catcher]) -> list[Catcher]:
     """Choose tests or scopes in order, skipping any that would exceed a mutant's time budget."""
     kept: list[Catcher] = []
     left = BUDGET_S
-    for judge in judges:
-        if judge.seconds <= left:
-            kept.append(judge)
-            left -= judge.seconds
+    for catcher in catchers:
+        if catcher.seconds <= left:
+            kept.append(catcher)
+            left -= catcher.seconds
     return kept
 
 

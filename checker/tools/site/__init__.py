@@ -54,7 +54,7 @@ def build(
         found[story.record.name] = story
     runnable = {name: story.trace for name, story in found.items()}
     if pyodide is not None and chosen is None:
-        searched = search_recorded([expectation_of(each) for each in ASSUMPTIONS if each.law])
+        searched = search_recorded([expectation_of(each) for each in ASSUMPTIONS if each.invariant])
         runnable |= {each.record.name: each.trace for each in searched.caught if each.trace}
     book = assemble_book(found, runs)
     with TemporaryDirectory() as name:

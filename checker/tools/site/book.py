@@ -22,7 +22,7 @@ class SitePage:
 
 @dataclass(frozen=True, slots=True)
 class LinkTarget:
-    """A clause or a counterexample: a page that mentions its id links to it."""
+    """A rule or a counterexample: a page that mentions its id links to it."""
 
     title: str
     address: str
@@ -39,7 +39,7 @@ class Book:
     """The pages by name. The page `docs/index` is written to `docs/index.html`."""
     sidebar: Sidebar
     entries: Mapping[str, LinkTarget] = field(default_factory=dict)
-    """The clauses and counterexamples, by id."""
+    """The rules and counterexamples, by id."""
     redirects: Mapping[str, str] = field(default_factory=dict)
     """The page that replaces each page of an earlier release."""
     is_whole: bool = True

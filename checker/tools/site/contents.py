@@ -12,9 +12,9 @@ from malachi_model.checker.report.lookup.spec_lookup import PAGES
 from malachi_model.checker.report.malachi.bugs.stories import Story
 from malachi_model.checker.tools.site import evidence, manual
 from malachi_model.checker.tools.site.book import Book, LinkTarget, Sidebar, SitePage
-from malachi_model.checker.tools.site.chapters import annotate_clauses, list_target_clauses
+from malachi_model.checker.tools.site.chapters import annotate_spec_rules, list_target_spec_rules
 from malachi_model.checker.tools.site.elements import link, paragraph, section
-from malachi_model.checker.tools.traceability.rule_links import ClauseRow, available_rows
+from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow, available_rows
 from malachi_model.spec.clauses import TARGET, TARGET_PAGES, clauses
 
 PICTURES = {
@@ -44,7 +44,7 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
     for name in (*PAGES, *TARGET_PAGES):
         extend = partial(_extend_chapter, rows, told, graphs.get(PICTURES.get(name, "")))
         pages[manual.page_name(f"spec/{name}.md")] = SitePage(f"spec/{name}.md", extend)
-    pages[TARGET] = SitePage(f"spec/{TARGET}.md", list_target_clauses)
+    pages[TARGET] = SitePage(f"spec/{TARGET}.md", list_target_spec_rules)
     generated: dict[str, Callable[[], nodes.section]] = {
         "lessons": evidence.explorer_page,
         "names": evidence.names_page,
@@ -97,13 +97,13 @@ def _link_lessons(document: nodes.document) -> None:
 
 
 def _extend_chapter(
-    rows: Sequence[ClauseRow],
+    rows: Sequence[SpecRuleRow],
     told: Mapping[str, Story],
     graph: GraphDrawing | None,
     document: nodes.document,
 ) -> None:
-    """Add the evidence of each clause, and the chapter's graph, to a chapter."""
-    annotate_clauses(document, {each.clause.id: each for each in rows}, told)
+    """Add the evidence of each rule, and the chapter's graph, to a chapter."""
+    annotate_spec_rules(document, {each.spec_rule.id: each for each in rows}, told)
     if graph is not None:
         picture = section(graph.title, evidence.graph_picture(graph))
         next(document.findall(nodes.section)).append(picture)

@@ -1,4 +1,4 @@
-"""The generated pages: counterexamples, holes, lessons, pictures and tables."""
+"""The generated pages: counterexamples, bugs, lessons, pictures and tables."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -32,7 +32,7 @@ from malachi_model.checker.tools.site.elements import (
     table,
 )
 from malachi_model.checker.tools.site.table_rows import TableRow
-from malachi_model.checker.tools.traceability.rule_links import ClauseRow
+from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow
 from malachi_model.spec.clauses import CHAPTERS, clause_of
 
 EXPLORER = "explorer/index.html"
@@ -58,14 +58,16 @@ LEVELS = {
 def counterexample_page(story: stories.Story) -> nodes.section:
     """Return the page of one defect or finding, with its shortest run."""
     found = story.found
-    name, law, told = story.record.name, found.law, story.told
+    name, invariant, told = story.record.name, found.invariant, story.told
     known: defaultdict[str, list[Inline]] = defaultdict(list)
     facts = (*stories.facts_before_run(found), *stories.facts_after_run(found), *found.grounds)
     for label, text in facts:
         known[label].append(text)
     variables = (*story.tables.states[0], *story.tables.still)
     start = (row([[each.place], [each.now]]) for each in variables)
-    verdict = paragraph("This violates ", code(law.name), f" [{law.clause}]: {law.sentence}")
+    verdict = paragraph(
+        "This violates ", code(invariant.name), f" [{invariant.clause}]: {invariant.sentence}"
+    )
     return section(
         f"{name} {story.record.title}",
         paragraph(f"{story.record.words.removesuffix('.')}."),
@@ -99,7 +101,9 @@ def _step_items(told: stories.DisplayedRun) -> Iterator[nodes.list_item]:
 
 
 def findings_page() -> nodes.section:
-    """Return the page of Malachi's bugs and the other holes, which begins with their table."""
+    """Return the page of Malachi's bugs and the other protocol bugs,
+    which begins with their table.
+    """
     known = {each.name: each for each in FINDINGS}
     cells = map(bug_overview.bug_row, BUGS.values())
     rows = (
@@ -143,9 +147,9 @@ def plan_section() -> nodes.section:
     return section("The plan", paragraph(words), table(("step", "closes"), rows), anchor="plan")
 
 
-def defects_page(rows: Sequence[ClauseRow]) -> nodes.section:
+def defects_page(rows: Sequence[SpecRuleRow]) -> nodes.section:
     """Return the page that lists the seeded defects, by the first chapter that each breaks."""
-    chapters = {name: each.clause.chapter for each in reversed(rows) for name in each.defects}
+    chapters = {name: each.spec_rule.chapter for each in reversed(rows) for name in each.defects}
     listed = [
         TableRow(each.name, ((each.change,), (str(each.steps),)), each.name)
         for each in sorted(DEFECTS, key=lambda each: CHAPTERS.index(chapters[each.name]))
@@ -200,8 +204,8 @@ def pictures_page(drawings: Iterable[GraphDrawing]) -> nodes.section:
     return section("Pictures", intro, *sections)
 
 
-def traceability_page(rows: Sequence[ClauseRow], *, has_tests: bool) -> nodes.section:
-    """Return the page that lists all code, tests, invariants and defects of each clause."""
+def traceability_page(rows: Sequence[SpecRuleRow], *, has_tests: bool) -> nodes.section:
+    """Return the page that lists all code, tests, invariants and defects of each rule."""
     words = "Each rule with its code, tests and invariants, and the seeded defects that violate it."
     if not has_tests:
         words += " Tests are left out: this site was built from an installed package."
@@ -262,8 +266,8 @@ def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     return section("Results", paragraph("What the conformance tests found for each rule."), *tables)
 
 
-def _chapter_title(of_clause: TableRow) -> str:
-    return clause_of(of_clause.id).chapter.capitalize()
+def _chapter_title(of_spec_rule: TableRow) -> str:
+    return clause_of(of_spec_rule.id).chapter.capitalize()
 
 
 def _group_rows(

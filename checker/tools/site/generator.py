@@ -71,7 +71,7 @@ class CachedEnglish(SearchEnglish):
 
 
 def setup(app: Sphinx) -> None:
-    """Register clauses and the stemmer for the search. Sphinx calls this on loading the module."""
+    """Register rules and the stemmer for the search. Sphinx calls this on loading the module."""
     app.add_crossref_type("clause", "clause", objname="clause")
     app.add_search_language(CachedEnglish)
 
@@ -120,7 +120,7 @@ class Handlers:
         _mark_long_text(document)
         self.links.resolve(name, document)
         self.ranking.add(name, document, is_generated=page.file is None)
-        self._index_clauses(app, name)
+        self._index_spec_rules(app, name)
         app.env.metadata[name]["orphan"] = True  # a page need not be in the sidebar
         if name == app.config.root_doc:
             document.extend(self._sidebar(name))
@@ -161,14 +161,14 @@ class Handlers:
         for name, title, body in source_pages(self.book.root, self.links.sources):
             yield name, {"title": title, "body": body}, "page.html"
 
-    def _index_clauses(self, app: Sphinx, name: str) -> None:
-        """Make each clause of a page a search result of its own."""
+    def _index_spec_rules(self, app: Sphinx, name: str) -> None:
+        """Make each rule of a page a search result of its own."""
         domain: Any = app.env.get_domain("std")
-        for clause, entry in self.book.entries.items():
-            if entry.address == f"{name}.html#{clause}":
+        for rule_id, entry in self.book.entries.items():
+            if entry.address == f"{name}.html#{rule_id}":
                 # The search escapes a title twice, which would show `'` as an entity.
                 title = entry.title.replace("'", "\N{RIGHT SINGLE QUOTATION MARK}")
-                domain.note_object("clause", f"{clause} {title}", clause)
+                domain.note_object("clause", f"{rule_id} {title}", rule_id)
 
     def _sidebar(self, parent: str) -> Iterator[addnodes.toctree]:
         """Yield a hidden table of contents for each group of the sidebar."""

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report.lookup.spec_lookup import find, names
-from malachi_model.checker.tools.traceability.rule_links import ClauseRow, row_cells
+from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow, row_cells
 from malachi_model.spec.clauses import clauses
 
 
@@ -24,12 +24,12 @@ class TableRow:
     link: str = ""
 
 
-def traceability_rows(table: Sequence[ClauseRow]) -> Iterator[TableRow]:
-    """Yield a table row for each clause, with its code, tests, invariants and defects."""
+def traceability_rows(table: Sequence[SpecRuleRow]) -> Iterator[TableRow]:
+    """Yield a table row for each rule, with its code, tests, invariants and defects."""
     for row in table:
         title, *columns = row_cells(row)
-        link = f"{row.clause.page}.html#{row.clause.id}"
-        yield TableRow(title, tuple(columns), row.clause.id, link)
+        link = f"{row.spec_rule.page}.html#{row.spec_rule.id}"
+        yield TableRow(title, tuple(columns), row.spec_rule.id, link)
 
 
 def scope_rows() -> Iterator[TableRow]:
@@ -44,7 +44,7 @@ def scope_rows() -> Iterator[TableRow]:
         verdict = "not searched completely" if size is None else "every invariant holds"
         verdict = (
             ("not recorded, because the scope has arbitrary message loss, delay and duplication")
-            if scope.is_uncut
+            if scope.is_lossy
             else verdict
         )
         verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""
@@ -61,7 +61,7 @@ def deviation_rows() -> Iterator[TableRow]:
 
 
 def name_rows() -> Iterator[TableRow]:
-    """Yield a table row for each name in the specification, with the clauses that mention it."""
+    """Yield a table row for each name in the specification, with the rules that mention it."""
     for name in names():
         found = find(name)
         if found.kind == "page":
@@ -70,7 +70,7 @@ def name_rows() -> Iterator[TableRow]:
             continue
         first = found.clauses[0] if found.clauses else None
         link = "" if first is None else f"{first.page}.html#{first.id}"
-        said = tuple(f"{clause.id} {clause.title}" for clause in found.clauses)
+        said = tuple(f"{spec_rule.id} {spec_rule.title}" for spec_rule in found.clauses)
         said = (found.text.replace("*", ""), *said) if found.kind == "noun" else said
         yield TableRow(name, (said,), name, link)
 
@@ -90,29 +90,30 @@ def read_runs(files: Sequence[Path]) -> dict[str, event_stream.RunEvents]:
 
 
 def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
-    """Yield a table row for each tested clause, with a cell for each implementation in `runs`."""
+    """Yield a table row for each tested rule, with a cell for each implementation in `runs`."""
     about: dict[str, set[str]] = {}
     for scenario in shipped_scenarios():
         for name in scenario.clauses:
             about.setdefault(name, set()).add(scenario.id)
-    for clause in clauses():
+    for spec_rule in clauses():
         told = [
-            tuple(_result_cell_lines(run, clause.id, about.get(clause.id, set()))) for run in runs
+            tuple(_result_cell_lines(run, spec_rule.id, about.get(spec_rule.id, set())))
+            for run in runs
         ]
         if any(cell != ("not tested",) for cell in told):
-            link = f"{clause.page}.html#{clause.id}"
-            yield TableRow(f"{clause.id} {clause.title}", tuple(told), clause.id, link)
+            link = f"{spec_rule.page}.html#{spec_rule.id}"
+            yield TableRow(f"{spec_rule.id} {spec_rule.title}", tuple(told), spec_rule.id, link)
 
 
 def _result_cell_lines(
-    run: event_stream.RunEvents, clause: str, scenarios: set[str]
+    run: event_stream.RunEvents, rule_id: str, scenarios: set[str]
 ) -> Iterator[str]:
-    """Yield the lines of the table cell for one clause in one implementation's conformance run.
+    """Yield the lines of the table cell for one rule in one implementation's conformance run.
 
-    A failed scenario is shown if the failure names the clause. A passed scenario is counted if it
-    tests the clause.
+    A failed scenario is shown if the failure names the rule. A passed scenario is counted if it
+    tests the rule.
     """
-    failed = [each for each in run.results.values() if each.get("clause") == clause]
+    failed = [each for each in run.results.values() if each.get("clause") == rule_id]
     passes = (each for each in run.results.values() if each["outcome"] == "pass")
     passed = [each for each in passes if each["id"] in scenarios]
     if failed:

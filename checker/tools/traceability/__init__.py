@@ -1,1 +1,1 @@
-"""Shows what keeps each clause and property, and why each invariant is needed."""
+"""Shows what keeps each rule and property, and why each invariant is needed."""

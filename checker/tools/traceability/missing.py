@@ -1,4 +1,4 @@
-"""Lists what a new clause, call, act or promise still lacks, each with the file to edit."""
+"""Lists what a new rule, call, act or promise still lacks, each with the file to edit."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -19,7 +19,7 @@ from malachi_model.checker.report.lookup.citations import ROOT, require_checkout
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.traceability.rule_links import clause_rows, unmentioned_names
+from malachi_model.checker.tools.traceability.rule_links import spec_rule_rows, unmentioned_names
 
 NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
     (CALLS, "docs/reference/calls.md", "a row"),
@@ -69,19 +69,19 @@ def missing_scopes() -> Iterator[str]:
     default = (each for each in SCOPES if each.level is Level.QUICK)
     repaired = (each for each in SCOPES if parse_name(each.name).repairs)
     for name, scopes in (("open-NAME", default), ("open-NAME-repaired", repaired)):
-        worlds = (settings_named(each.name) for each in scopes)
-        named = {kind for it in worlds if it and it.script for kind in it.script.anytime}
+        all_settings = (settings_named(each.name) for each in scopes)
+        named = {kind for it in all_settings if it and it.script for kind in it.script.anytime}
         for kind in (each for each in kinds_of_acts() if each not in named):
             yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"
 
 
 def report_missing(root: Path = ROOT) -> Exit:
-    """Print what each clause, call, act or promise still lacks, and return the exit code."""
+    """Print what each rule, call, act or promise still lacks, and return the exit code."""
     require_checkout("spec --missing", root)
-    rows = clause_rows(root)
+    rows = spec_rule_rows(root)
     lines = [
         *(link for row in rows for link in row.missing_links()),
-        *unmentioned_names(tuple(row.clause for row in rows)),
+        *unmentioned_names(tuple(row.spec_rule for row in rows)),
         *missing_mentions(root),
         *missing_draws(),
         *missing_rows_of_acts(root),

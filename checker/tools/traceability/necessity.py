@@ -13,12 +13,12 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import (
     Defect,
     all_checks,
+    invariant_names_of,
     judged_by,
-    law_names_of,
 )
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
@@ -39,9 +39,10 @@ from malachi_model.checker.support.inputs import shipped_toml
 
 PAGE = Path(__file__).with_name("necessity.toml")
 HEAD = """\
-# For each law that judges a world: a change of the machine that it alone notices, with all other
-# laws of that world in force, and how many states the world has without it; or why the law stays
-# although none is known. `malachi-model defects --only` tries each again, `--look` writes the list.
+# For each invariant that judges a scope: a change of the machine that it alone notices, with all
+# other invariants of that scope in force, and how many states the scope has without it; or why the
+# invariant stays although none is known. `malachi-model defects --only` tries each again, `--look`
+# writes the list.
 """
 MOST_STATES = 2_000_000
 """The most states of one search. A search that reaches this limit proves nothing."""
@@ -49,14 +50,14 @@ UNCOUNTED = -1
 """The value of `Necessity.states` for an invariant that `necessity.toml` does not list yet."""
 
 
-# A fault that one law alone notices
+# A fault that one invariant alone notices
 
 
 @dataclass(frozen=True, slots=True)
 class Necessity:
     """An entry of `necessity.toml`: an invariant, and a defect that only it catches."""
 
-    law: str
+    invariant: str
     change: str = ""
     """The name of the defect that no other invariant catches; empty if none is known."""
     scope: str = ""
@@ -74,32 +75,44 @@ def read_entries() -> Mapping[str, Necessity]:
     An invariant that is not listed gets the first defect that was seeded for it.
     """
     content = shipped_toml("malachi_model.checker.tools.traceability", PAGE.name)
-    found = [Necessity(**each) for each in content.get("law", [])]
-    assert len({each.law for each in found}) == len(found), "an invariant is listed once"
-    listed = {each.law: each for each in found}
-    seeded = {each.caught_by: each for each in reversed(tuple(FAULTS.values()))}
-    new = (law.name for law in required_invariants() if law.name in seeded.keys() - listed.keys())
+    found = [Necessity(**each) for each in content.get("invariant", [])]
+    assert len({each.invariant for each in found}) == len(found), "an invariant is listed once"
+    listed = {each.invariant: each for each in found}
+    seeded = {each.caught_by: each for each in reversed(tuple(DEFECTS_BY_NAME.values()))}
+    new = (
+        invariant.name
+        for invariant in required_invariants()
+        if invariant.name in seeded.keys() - listed.keys()
+    )
     return listed | {
-        law: Necessity(law, seeded[law].name, seeded[law].scope, UNCOUNTED) for law in new
+        invariant: Necessity(invariant, seeded[invariant].name, seeded[invariant].scope, UNCOUNTED)
+        for invariant in new
     }
 
 
 def required_invariants() -> tuple[KnownInvariant, ...]:
-    """Return the invariants that `necessity.toml` must list, in the order of their clauses.
+    """Return the invariants that `necessity.toml` must list, in the order of their rules.
 
     Some scope of the protocol checks each of them. Left out are the invariants of FenceCore,
     which is a benchmark, those of the repairs, and those marked `@tempting`: plausible but false
     ones, which exist only to show a finding.
     """
 
-    def clause_sort_key(law: KnownInvariant) -> tuple[str, int, str]:
-        chapter, _, number = law.clause.partition("-")
-        return chapter, int(number), law.name
+    def spec_rule_sort_key(invariant: KnownInvariant) -> tuple[str, int, str]:
+        chapter, _, number = invariant.clause.partition("-")
+        return chapter, int(number), invariant.name
 
     ours = (
-        law for law in searched_invariants().values() if any(map(is_protocol_scope, law.scopes))
+        invariant
+        for invariant in searched_invariants().values()
+        if any(map(is_protocol_scope, invariant.scopes))
     )
-    return tuple(sorted((law for law in ours if law.name not in OF_REPAIRS), key=clause_sort_key))
+    return tuple(
+        sorted(
+            (invariant for invariant in ours if invariant.name not in OF_REPAIRS),
+            key=spec_rule_sort_key,
+        )
+    )
 
 
 def is_protocol_scope(scope: str) -> bool:
@@ -111,7 +124,7 @@ def format_entries(found: Iterable[Necessity]) -> str:
     """Return the text of `necessity.toml`: each invariant with its defect, or why it is kept."""
     lines = [HEAD.rstrip()]
     for each in found:
-        lines += ["", "[[law]]", f'law = "{each.law}"']
+        lines += ["", "[[invariant]]", f'invariant = "{each.invariant}"']
         if each.stays:
             lines.append(f"stays = {json.dumps(each.stays, ensure_ascii=False)}")
         else:
@@ -123,17 +136,17 @@ def format_entries(found: Iterable[Necessity]) -> str:
 def entry_problems() -> Iterator[str]:
     """Yield each inconsistency in `necessity.toml` that can be found without a search."""
     known = {each.name for each in required_invariants()}
-    for law in sorted(known - read_entries().keys()):
-        yield f"{law} is not listed"
-    for law in sorted(read_entries().keys() - known):
-        yield f"{law} is listed, but is checked in no scope"
+    for invariant in sorted(known - read_entries().keys()):
+        yield f"{invariant} is not listed"
+    for invariant in sorted(read_entries().keys() - known):
+        yield f"{invariant} is listed, but is checked in no scope"
     for each in read_entries().values():
         if bool(each.change) == bool(each.stays):
-            yield f"{each.law}: either a change or a reason is listed"
-        elif each.change and each.change not in FAULTS:
-            yield f"{each.law}: {each.change} is no change"
+            yield f"{each.invariant}: either a change or a reason is listed"
+        elif each.change and each.change not in DEFECTS_BY_NAME:
+            yield f"{each.invariant}: {each.change} is no change"
         elif each.change and scope_named(each.scope) is None:
-            yield f"{each.law}: {each.scope} is not a scope"
+            yield f"{each.invariant}: {each.scope} is not a scope"
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +164,7 @@ class NecessityResult:
     def problems(self) -> Iterator[str]:
         """Yield a message for each way in which the searches contradict `necessity.toml`."""
         entry = self.entry
-        where = f"{entry.law}: {entry.change} in {entry.scope}"
+        where = f"{entry.invariant}: {entry.change} in {entry.scope}"
         if not self.falls:
             yield f"{where} is not noticed any more"
         if self.others is not None:
@@ -167,9 +180,11 @@ def check_entry(entry: Necessity) -> NecessityResult:
 
     One search checks only that invariant, and the other checks all the rest.
     """
-    model = FAULTS[entry.change].put_into(entry.scope)
-    alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
-    rest = search(judged_by(model, law_names_of(model) - {entry.law}), max_states=MOST_STATES)
+    model = DEFECTS_BY_NAME[entry.change].put_into(entry.scope)
+    alone = search(judged_by(model, {entry.invariant}), max_states=MOST_STATES)
+    rest = search(
+        judged_by(model, invariant_names_of(model) - {entry.invariant}), max_states=MOST_STATES
+    )
     falls = alone.trace is not None
     others = None if rest.trace is None else rest.trace.law.name
     is_whole = rest.stopped_by is None
@@ -182,25 +197,25 @@ def find_entry(fault: Defect, scope: str) -> Necessity | None:
     Return None otherwise, or if the scope has more than `MOST_STATES` states.
     """
     model = fault.put_into(scope)
-    every = law_names_of(model)
+    every = invariant_names_of(model)
     first = search(judged_by(model, every), max_states=MOST_STATES).trace
     if first is None:
         return None
-    law = first.law.name
-    rest = search(judged_by(model, every - {law}), max_states=MOST_STATES)
+    invariant = first.law.name
+    rest = search(judged_by(model, every - {invariant}), max_states=MOST_STATES)
     if rest.trace is not None or rest.stopped_by is not None:
         return None
-    return Necessity(law, fault.name, scope, rest.states)
+    return Necessity(invariant, fault.name, scope, rest.states)
 
 
 def scopes_to_try(fault: Defect) -> Iterator[str]:
     """Yield the scopes in which to try a defect: its own, then small scopes of the same kind."""
     own = settings_named(fault.scope)
-    assert own is not None, f"{fault.scope} names a world"
+    assert own is not None, f"{fault.scope} names a scope"
     yield fault.scope
     for scope in SCOPES:
-        world = settings_named(scope.name)
-        is_alike = world is not None and scope_kind(world) == scope_kind(own)
+        settings = settings_named(scope.name)
+        is_alike = settings is not None and scope_kind(settings) == scope_kind(own)
         if scope.name != fault.scope and scope.is_small and is_alike:
             yield scope.name
 
@@ -215,32 +230,32 @@ def best_entries(entries: Sequence[Necessity]) -> Mapping[str, Necessity]:
     for each in sorted(
         entries, key=lambda one: (not one.change[1:].isdigit(), one.states, one.change)
     ):
-        chosen.setdefault(each.law, each)
+        chosen.setdefault(each.invariant, each)
     return chosen
 
 
-# Laws that are negated
+# Invariants that are negated
 
 
 @dataclass(frozen=True, slots=True)
 class NegatedInvariant:
     """An invariant, and the scope in which its negation is searched."""
 
-    law: str
+    invariant: str
     scope: Scope
 
     def search(self) -> Report:
         """Search the scope, checking only the negation of the invariant."""
         model = self.scope.build()
         bare = replace(judged_by(model, ()), accepting=None, own_search=None)
-        (law,) = (each for each in all_checks(model) if each.name == self.law)
-        match law:
+        (invariant,) = (each for each in all_checks(model) if each.name == self.invariant)
+        match invariant:
             case Law():
-                return search(replace(bare, laws=(negate_state_invariant(law),)))
+                return search(replace(bare, laws=(negate_state_invariant(invariant),)))
             case StepLaw():
-                return search(replace(bare, step_laws=(negate_step_invariant(law),)))
+                return search(replace(bare, step_laws=(negate_step_invariant(invariant),)))
             case ProgressGoal():
-                never = replace(law, reached=lambda *_: False)
+                never = replace(invariant, reached=lambda *_: False)
                 return search(replace(bare, progress=(never,)))
 
 
@@ -259,48 +274,52 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
     That is a scope in which its precondition is met, usually the smallest.
     """
     found: dict[str, Scope] = {}
-    for fault in FAULTS.values():
+    for fault in DEFECTS_BY_NAME.values():
         scope = scope_named(fault.scope)
         if why_never_met(fault.caught_by) and scope is not None:
             found.setdefault(fault.caught_by, scope)
     for scope in SCOPES:
         if not scope.is_counted or is_scripted(scope.name):
             continue
-        for law in all_checks(scope.build()):
-            known = found.get(law.name)
-            if not (why_vacuous(scope.name, law.name) or why_never_met(law.name)) and (
+        for invariant in all_checks(scope.build()):
+            known = found.get(invariant.name)
+            if not (why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)) and (
                 known is None or recorded_states(scope) < recorded_states(known)
             ):
-                found[law.name] = scope
-    found |= {law: it for law, name in MET_IN_DEEP.items() if (it := scope_named(name))}
+                found[invariant.name] = scope
+    found |= {invariant: it for invariant, name in MET_IN_DEEP.items() if (it := scope_named(name))}
     for scope in sorted(SCOPES, key=recorded_states, reverse=True):
         counts = recorded_counts().get(scope.name, {})
-        found |= {law: scope for law in OF_REPAIRS if law in counts and counts[law].met != "0"}
-    found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
-    return (NegatedInvariant(law, scope) for law, scope in sorted(found.items()))
+        found |= {
+            invariant: scope
+            for invariant in OF_REPAIRS
+            if invariant in counts and counts[invariant].met != "0"
+        }
+    found |= {invariant: it for invariant in HARMS if (it := scope_named(witness_of(invariant)[1]))}
+    return (NegatedInvariant(invariant, scope) for invariant, scope in sorted(found.items()))
 
 
-def negate_state_invariant(law: Law) -> Law:
+def negate_state_invariant(invariant: Law) -> Law:
     """Return the negation of a state invariant: under its precondition, it must not hold."""
-    speaks = law.speaks
-    assert speaks is not None, f"the invariant {law.name} has no precondition"
+    precondition = invariant.speaks
+    assert precondition is not None, f"the invariant {invariant.name} has no precondition"
 
-    def holds(*parts: object) -> bool:
-        return not (speaks(*parts) and law.holds(*parts))
+    def holds(*variables: object) -> bool:
+        return not (precondition(*variables) and invariant.holds(*variables))
 
-    return replace(law, holds=holds, is_of_each=False)
+    return replace(invariant, holds=holds, is_of_each=False)
 
 
-def negate_step_invariant(law: StepLaw) -> StepLaw:
+def negate_step_invariant(invariant: StepLaw) -> StepLaw:
     """Return the negation of a step invariant: under its precondition, it must not hold."""
-    speaks = law.speaks
-    assert speaks is not None, f"the invariant {law.name} has no precondition"
+    precondition = invariant.speaks
+    assert precondition is not None, f"the invariant {invariant.name} has no precondition"
 
     def holds(step: Step, before: Parts, after: Parts) -> bool:
         """Return False if the original invariant applies to the step and holds; else True."""
-        return not (speaks(step, before, after) and law.holds(step, before, after))
+        return not (precondition(step, before, after) and invariant.holds(step, before, after))
 
-    return replace(law, holds=holds, together=None)
+    return replace(invariant, holds=holds, together=None)
 
 
 def recorded_states(scope: Scope) -> int:

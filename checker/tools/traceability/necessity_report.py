@@ -1,10 +1,10 @@
 """Runs and reports the checks that each invariant is needed, and that each can fail."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.documented.obligations import invariant_names
@@ -46,17 +46,21 @@ MEASURE = (
 class Exempt:
     """An invariant that need not have a defect which no other invariant catches."""
 
-    law: str
+    invariant: str
     why: str
     """The reason for the exemption."""
     see: str
     """A command that shows that the invariant is still useful."""
 
+    def as_json(self) -> dict[str, object]:
+        """Return this as an object of the JSON report."""
+        return {"law": self.invariant, "why": self.why, "see": self.see}
+
 
 def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
     """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
-    listed = {law.name for law in required_invariants()}
-    broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
+    listed = {invariant.name for invariant in required_invariants()}
+    broken = {finding.invariant: finding.name for finding in reversed(FINDINGS)}
     for name in sorted((searched_invariants().keys() | set(spec_invariant_names())) - listed):
         known = searched_invariants().get(name)
         if names and name not in names:
@@ -85,7 +89,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
 class NecessityRow:
     """One invariant in the report of `defects --only`, with the defect that only it catches."""
 
-    law: KnownInvariant
+    invariant: KnownInvariant
     entry: necessity.Necessity | None
     tried: necessity.NecessityResult | None
     """The result of searching again with the invariant's defect.
@@ -97,7 +101,7 @@ class NecessityRow:
     def problems(self) -> tuple[str, ...]:
         """The ways in which this invariant contradicts `necessity.toml`."""
         if self.entry is None:
-            return (f"{self.law.name} is not listed",)
+            return (f"{self.invariant.name} is not listed",)
         return () if self.tried is None else tuple(self.tried.problems())
 
     @property
@@ -107,14 +111,17 @@ class NecessityRow:
             return "NOT LISTED"
         if self.entry.stays:
             return f"stays: {self.entry.stays}"
-        return f"{self.entry.change} in {self.entry.scope}: {FAULTS[self.entry.change].change}"
+        return (
+            f"{self.entry.change} in {self.entry.scope}:"
+            f" {DEFECTS_BY_NAME[self.entry.change].change}"
+        )
 
     def as_json(self) -> dict[str, object]:
         """Return the row as a JSON object."""
-        entry = self.entry or necessity.Necessity(self.law.name)
+        entry = self.entry or necessity.Necessity(self.invariant.name)
         return {
-            "law": self.law.name,
-            "clause": self.law.clause,
+            "law": self.invariant.name,
+            "clause": self.invariant.clause,
             "change": entry.change or None,
             "scope": entry.scope or None,
             "states": entry.states or None,
@@ -128,21 +135,34 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 
     The defects are those of `necessity.toml`. With no names, all invariants are checked.
     """
-    known, standing = {law.name: law for law in required_invariants()}, tuple(exemptions(names))
-    refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
+    known, standing = (
+        {invariant.name: invariant for invariant in required_invariants()},
+        tuple(exemptions(names)),
+    )
+    refuse_unknown(names, {*known, *(each.invariant for each in standing)}, "--only")
     chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
     listed = necessity.read_entries()
-    to_try = [each for law in chosen if (each := listed.get(law.name)) is not None and each.change]
-    came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.law)
-    by_law = {one.entry.law: one for one in came.values()}
-    rows = [NecessityRow(law, listed.get(law.name), by_law.get(law.name)) for law in chosen]
+    to_try = [
+        each
+        for invariant in chosen
+        if (each := listed.get(invariant.name)) is not None and each.change
+    ]
+    came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.invariant)
+    by_invariant = {one.entry.invariant: one for one in came.values()}
+    rows = [
+        NecessityRow(invariant, listed.get(invariant.name), by_invariant.get(invariant.name))
+        for invariant in chosen
+    ]
     of_file = [] if names else list(necessity.entry_problems())
     items = [*necessity_items(rows, standing), *interrupted_items(unsearched)]
     items += [Failed(PAGE.name, problem) for problem in of_file]
     claim = "each searched invariant catches a defect that no other does"
     checklist = Checklist(DOCUMENTED, claim, items)
     if form == "json":
-        only = {"only": [row.as_json() for row in rows], "apart": [asdict(one) for one in standing]}
+        only = {
+            "only": [row.as_json() for row in rows],
+            "apart": [one.as_json() for one in standing],
+        }
         content = {"defects": [], "survivors": [], "unsearched": unsearched, **only}
         return end_with_json(checklist, "defects", content)
     wrong = [problem for row in rows for problem in row.problems]
@@ -154,7 +174,7 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 def necessity_items(rows: Sequence[NecessityRow], standing: Sequence[Exempt]) -> list[Item]:
     """Return an item for each invariant with a result, and one for all that have no defect."""
     items = [
-        recorded_item(row.law.name, next(iter(row.problems), None), "invariant")
+        recorded_item(row.invariant.name, next(iter(row.problems), None), "invariant")
         for row in rows
         if row.problems or row.tried is not None
     ]
@@ -171,12 +191,12 @@ def necessity_lines(
 ) -> Iterator[str]:
     """Yield the text report of `defects --only`: each invariant, problems, exemptions, totals."""
     for row in rows:
-        yield f"[{row.law.clause}] {row.law.name}"
+        yield f"[{row.invariant.clause}] {row.invariant.name}"
         yield f"  {row.description}"
     yield from (f"  {each}" for each in wrong)
     for why in dict.fromkeys(each.why for each in standing):
         yield f"apart, for {why}:"
-        yield from (f"  {one.law}: {one.see}" for one in standing if one.why == why)
+        yield from (f"  {one.invariant}: {one.see}" for one in standing if one.why == why)
     alone = sum(row.tried is not None and not row.problems for row in rows)
     staying = sum(row.entry is not None and bool(row.entry.stays) for row in rows)
     said = f"{alone} notice a change alone, {staying} stay for a reason"
@@ -188,7 +208,11 @@ def rewrite_necessity() -> Exit:
     """For each invariant, look for a defect that no other catches; rewrite `necessity.toml`."""
     if not is_checkout():
         raise CommandError("--look rewrites necessity.toml, so it needs a checkout")
-    tasks = [(each, scope) for each in FAULTS.values() for scope in necessity.scopes_to_try(each)]
+    tasks = [
+        (each, scope)
+        for each in DEFECTS_BY_NAME.values()
+        for scope in necessity.scopes_to_try(each)
+    ]
     came, left = run_in_parallel(_entry_task, tasks, lambda task: f"{task[0].name} in {task[1]}")
     claim = "each invariant has a defect that only it catches, or a reason to stay"
     if left:
@@ -198,13 +222,18 @@ def rewrite_necessity() -> Exit:
     listed = required_invariants()
     with locked(PAGE):
         necessity.read_entries.cache_clear()  # somebody may have added a reason during the search
-        kept = [chosen.get(law.name) or necessity.read_entries().get(law.name) for law in listed]
+        kept = [
+            chosen.get(invariant.name) or necessity.read_entries().get(invariant.name)
+            for invariant in listed
+        ]
         write_file(PAGE, necessity.format_entries([each for each in kept if each is not None]))
     missing = sum(each is None for each in kept)
     say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")
     items = [
-        recorded_item(law.name, None if entry else "it has no defect and no reason", "invariant")
-        for law, entry in zip(listed, kept, strict=True)
+        recorded_item(
+            invariant.name, None if entry else "it has no defect and no reason", "invariant"
+        )
+        for invariant, entry in zip(listed, kept, strict=True)
     ]
     return end_with_verdict(Checklist(DOCUMENTED, claim, items))
 
@@ -218,7 +247,7 @@ def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
 class NegationResult:
     """The result of searching for a violation of one negated invariant."""
 
-    law: str
+    invariant: str
     scope: str
     steps: int | None
     """The length of the counterexample to the negation; None if there is none."""
@@ -234,8 +263,17 @@ class NegationResult:
     def as_item(self) -> Item:
         """Return the result as an item of a checklist."""
         if self.steps is None:
-            return Failed(self.law, f"its negation is never violated in {self.scope}")
-        return Passed(self.law, 1, "invariant")
+            return Failed(self.invariant, f"its negation is never violated in {self.scope}")
+        return Passed(self.invariant, 1, "invariant")
+
+    def as_json(self) -> dict[str, object]:
+        """Return this as an object of the JSON report."""
+        return {
+            "law": self.invariant,
+            "scope": self.scope,
+            "steps": self.steps,
+            "states": self.states,
+        }
 
 
 def report_negations(names: Sequence[str], form: str) -> Exit:
@@ -244,20 +282,20 @@ def report_negations(names: Sequence[str], form: str) -> Exit:
     That shows that the invariant is really evaluated. With no names, all invariants of the default
     check are tried.
     """
-    known = {each.law: each for each in necessity.invariants_to_negate()}
+    known = {each.invariant: each for each in necessity.invariants_to_negate()}
     refuse_unknown(names, known, "--negated")
     chosen = [known[name] for name in dict.fromkeys(names or known)]
-    came, unsearched = run_in_parallel(_search_negation, chosen, lambda each: each.law)
-    fallen = sorted(came.values(), key=lambda each: each.law)
-    standing = [each.law for each in fallen if each.steps is None]
+    came, unsearched = run_in_parallel(_search_negation, chosen, lambda each: each.invariant)
+    fallen = sorted(came.values(), key=lambda each: each.invariant)
+    standing = [each.invariant for each in fallen if each.steps is None]
     items = [*(each.as_item() for each in fallen), *interrupted_items(unsearched)]
     checklist = Checklist(DOCUMENTED, "each invariant fails when it is negated", items)
     if form == "json":
         content = {"defects": [], "survivors": standing, "unsearched": sorted(unsearched)}
-        negated = [asdict(each) for each in fallen]
+        negated = [each.as_json() for each in fallen]
         return end_with_json(checklist, "defects", content | {"negated": negated})
     for each in fallen:
-        say(f"{each.law}: {each.description}")
+        say(f"{each.invariant}: {each.description}")
     return end_with_verdict(checklist)
 
 
@@ -265,7 +303,7 @@ def _search_negation(negated: necessity.NegatedInvariant) -> NegationResult:
     """Search for a counterexample to a negated invariant; return its length and the state count."""
     report = negated.search()
     steps = None if report.trace is None else len(report.trace.moves)
-    return NegationResult(negated.law, negated.scope.name, steps, report.states)
+    return NegationResult(negated.invariant, negated.scope.name, steps, report.states)
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:

@@ -74,26 +74,26 @@ def checks_by_property() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
     """Return, for each property of the specification, the invariants and goals that check it.
 
     An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
-    none, it checks those that its clause cites.
+    none, it checks those that its rule cites.
     """
     follows = {each.id: each.properties for each in clauses()}
     found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
     for scope in SCOPES:
-        for law in all_checks(scope.build()):
-            for name in NAMED.findall(law.sentence) or follows.get(law.clause, ()):
-                known = found[name][kind_of(law)]
-                known += [] if law.name in known else [law.name]
+        for invariant in all_checks(scope.build()):
+            for name in NAMED.findall(invariant.sentence) or follows.get(invariant.clause, ()):
+                known = found[name][kind_of(invariant)]
+                known += [] if invariant.name in known else [invariant.name]
     return {
-        name: {kind: tuple(sorted(laws)) for kind, laws in kinds.items()}
+        name: {kind: tuple(sorted(invariants)) for kind, invariants in kinds.items()}
         for name, kinds in found.items()
     }
 
 
-def kind_of(law: object) -> Kind:
+def kind_of(invariant: object) -> Kind:
     """Return the kind of check that an invariant or a progress goal is."""
-    if isinstance(law, ProgressGoal):
-        return law.kind
-    return "always" if isinstance(law, Law) else "step"
+    if isinstance(invariant, ProgressGoal):
+        return invariant.kind
+    return "always" if isinstance(invariant, Law) else "step"
 
 
 def tests_by_property(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
@@ -140,6 +140,6 @@ def report_properties(wanted: Sequence[str], form: str) -> Exit:
     if unknown:
         raise CommandError(f"{unknown[0]} is not a property: they are S1 to S38 and P1 to P10")
     chosen = [each for each in kept if not names or each.name in names]
-    missing = [hole for each in chosen for hole in each.coverage_gaps()]
+    missing = [gap for each in chosen for gap in each.coverage_gaps()]
     say("\n".join([as_text(chosen), *missing]))
     return exit_code_for_gaps(missing, len(chosen), "statement")

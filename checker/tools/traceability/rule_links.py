@@ -1,4 +1,4 @@
-"""Links each clause to its code, tests and invariants, and the defect or mutant that breaks it."""
+"""Links each rule to its code, tests and invariants, and the defect or mutant that breaks it."""
 
 import re
 from collections import defaultdict
@@ -21,9 +21,9 @@ from malachi_model.checker.report.lookup.citations import (
     SourcePlace,
     citations_in_file,
     cited_anywhere,
-    citing_tests_by_clause,
-    code_by_clause,
-    invariants_by_clause,
+    citing_tests_by_spec_rule,
+    code_by_spec_rule,
+    invariants_by_spec_rule,
     require_checkout,
 )
 from malachi_model.checker.report.lookup.spec_lookup import find, properties
@@ -46,9 +46,9 @@ from malachi_model.spec.replies import Refusal
 LIMIT_S = 10.0
 """The time limit for one test, in seconds, with or without a mutant."""
 MOST = 60
-"""The most mutants that are tried for one clause."""
+"""The most mutants that are tried for one rule."""
 LIST = GENERATED / "breaking.toml"
-"""The file that lists a breaking mutant for each clause that has no named defect."""
+"""The file that lists a breaking mutant for each rule that has no named defect."""
 FUNCTIONS = tuple(
     sorted(
         {call.function.__name__.removesuffix("_") for call in CALLS.values()}
@@ -63,9 +63,9 @@ They make 43 calls in all, because `domain_violations` can be called in two form
 
 @dataclass(frozen=True, slots=True)
 class Breaker:
-    """A mutant of a clause's code, and the test of that clause that fails with the mutant."""
+    """A mutant of a rule's code, and the test of that rule that fails with the mutant."""
 
-    clause: str
+    rule_id: str
     mutant: str
     change: str
     """The mutated source, as `before => after`.
@@ -77,82 +77,82 @@ class Breaker:
 
 
 @dataclass(frozen=True, slots=True)
-class ClauseRow:
-    """A clause with its code, tests and invariants, and the defects or mutant that break it."""
+class SpecRuleRow:
+    """A rule with its code, tests and invariants, and the defects or mutant that break it."""
 
-    clause: Clause
+    spec_rule: Clause
     code: tuple[SourcePlace, ...]
     tests: tuple[SourcePlace, ...]
-    laws: tuple[SourcePlace, ...]
+    invariants: tuple[SourcePlace, ...]
     defects: tuple[str, ...]
-    """The named defects that break the clause."""
+    """The named defects that break the rule."""
     mutant: Breaker | None
-    """The mutant that breaks the clause, if no named defect does."""
+    """The mutant that breaks the rule, if no named defect does."""
 
     @property
     def broken_by(self) -> tuple[str, ...]:
-        """The names of the defects and of the mutant that break the clause."""
+        """The names of the defects and of the mutant that break the rule."""
         return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
 
     def missing_links(self) -> Iterator[str]:
-        """Yield a message for each link that the clause lacks: to code, to a test, or to a defect.
+        """Yield a message for each link that the rule lacks: to code, to a test, or to a defect.
 
-        A mutant may replace the defect. Either must break the clause, which shows that the clause
+        A mutant may replace the defect. Either must break the rule, which shows that the rule
         is checked.
         """
         if not self.code:
-            yield f"{self.clause.id}: no code cites it"
+            yield f"{self.spec_rule.id}: no code cites it"
         if not self.tests:
-            yield f"{self.clause.id}: no test cites it"
+            yield f"{self.spec_rule.id}: no test cites it"
         if not self.broken_by:
-            yield f"{self.clause.id}: no defect and no listed mutant breaks it"
+            yield f"{self.spec_rule.id}: no defect and no listed mutant breaks it"
 
 
-def clause_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
-    """Return each clause with its code, tests, invariants and defects. Needs a git checkout."""
+def spec_rule_rows(root: Path = ROOT) -> tuple[SpecRuleRow, ...]:
+    """Return each rule with its code, tests, invariants and defects. Needs a git checkout."""
     require_checkout("spec --trace", root)
     return available_rows(root)
 
 
-def available_rows(root: Path = ROOT) -> tuple[ClauseRow, ...]:
-    """Return each clause with its code, invariants, defects and, in a source checkout, tests."""
-    code, tests = code_by_clause(root), citing_tests_by_clause(root)
-    laws = invariants_by_clause(root)
-    defects, mutants = defects_by_clause(), {each.clause: each for each in listed_mutants()}
+def available_rows(root: Path = ROOT) -> tuple[SpecRuleRow, ...]:
+    """Return each rule with its code, invariants, defects and, in a source checkout, tests."""
+    code, tests = code_by_spec_rule(root), citing_tests_by_spec_rule(root)
+    invariants = invariants_by_spec_rule(root)
+    defects, mutants = defects_by_spec_rule(), {each.rule_id: each for each in listed_mutants()}
     return tuple(
-        ClauseRow(
-            clause,
-            code.get(clause.id, ()),
-            tests.get(clause.id, ()),
-            laws.get(clause.id, ()),
-            defects.get(clause.id, ()),
-            mutants.get(clause.id),
+        SpecRuleRow(
+            spec_rule,
+            code.get(spec_rule.id, ()),
+            tests.get(spec_rule.id, ()),
+            invariants.get(spec_rule.id, ()),
+            defects.get(spec_rule.id, ()),
+            mutants.get(spec_rule.id),
         )
-        for clause in clauses()
+        for spec_rule in clauses()
     )
 
 
-def table_gaps(table: tuple[ClauseRow, ...], root: Path = ROOT) -> tuple[str, ...]:
-    """Return a line for each gap in the table that links clauses to their code, tests and defects.
+def table_gaps(table: tuple[SpecRuleRow, ...], root: Path = ROOT) -> tuple[str, ...]:
+    """Return a line for each gap in the table that links rules to their code, tests and defects.
 
     Outdated entries of `breaking.toml` count as gaps too.
     """
     return (
         *(gap for row in table for gap in row.missing_links()),
-        *undefined_clauses(cited_anywhere(root), {row.clause.id for row in table}),
-        *unmentioned_names(tuple(row.clause for row in table)),
+        *undefined_spec_rules(cited_anywhere(root), {row.spec_rule.id for row in table}),
+        *unmentioned_names(tuple(row.spec_rule for row in table)),
         *stale_entries(root),
     )
 
 
-def undefined_clauses(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
-    """Yield a message for each clause id that is cited somewhere, but defined in no chapter."""
+def undefined_spec_rules(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
+    """Yield a message for each rule id that is cited somewhere, but defined in no chapter."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
 
 def unmentioned_names(told: tuple[Clause, ...]) -> Iterator[str]:
-    """Yield a line for each property, function, command and error that no given clause mentions."""
+    """Yield a line for each property, function, command and error that no given rule mentions."""
     tags = [each.tag for each in get_args(Command) if each is not OtherCommand]
     for kind, names, spoken in (
         ("property", list(properties()), {each for c in told for each in c.properties}),
@@ -180,11 +180,11 @@ def listed_mutants() -> tuple[Breaker, ...]:
 def format_mutants(found: Iterable[Breaker]) -> str:
     """Serialize the entries as the text of `breaking.toml`."""
     lines = [
-        "# For each clause without a named defect: a mutant of the code that cites it, and the",
+        "# For each rule without a named defect: a mutant of the code that cites it, and the",
         "# test that cites it and fails with that mutant. `malachi-model spec --break` writes it.",
     ]
     for each in found:
-        lines += ["", "[[broken]]", f'clause = "{each.clause}"', f'mutant = "{each.mutant}"']
+        lines += ["", "[[broken]]", f'rule_id = "{each.rule_id}"', f'mutant = "{each.mutant}"']
         lines += [f"change = {toml_string(each.change)}", f"test = {toml_string(each.test)}"]
     return "\n".join(lines) + "\n"
 
@@ -195,16 +195,16 @@ def toml_string(text: str) -> str:
 
 
 @cache
-def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
-    """Return the names of the defects that break each clause, by clause id.
+def defects_by_spec_rule() -> Mapping[str, tuple[str, ...]]:
+    """Return the names of the defects that break each rule, by rule id.
 
-    A defect counts for a clause if the invariant that catches it, or the defect's own docstring,
-    cites the clause. For a defect of the target protocol, only its own docstring counts.
+    A defect counts for a rule if the invariant that catches it, or the defect's own docstring,
+    cites the rule. For a defect of the target protocol, only its own docstring counts.
     """
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
         cited = [searched_invariants()[defect.caught_by].clause]
-        cited += [each for place in replacement_places(defect) for each in cited_clauses(place)]
+        cited += [each for place in replacement_places(defect) for each in cited_spec_rules(place)]
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
     for seeded in TARGET_DEFECTS:
@@ -213,8 +213,8 @@ def defects_by_clause() -> Mapping[str, tuple[str, ...]]:
     return {each: tuple(names) for each, names in found.items()}
 
 
-def cited_clauses(changed: SourcePlace) -> list[str]:
-    """Return the clause ids that the docstring of one of a defect's functions cites."""
+def cited_spec_rules(changed: SourcePlace) -> list[str]:
+    """Return the rule ids that the docstring of one of a defect's functions cites."""
     found = ID.findall(changed.said)
     page = ROOT / changed.file
     known = citations_in_file(page, changed.file) if page.is_file() else ()
@@ -227,15 +227,15 @@ def cited_clauses(changed: SourcePlace) -> list[str]:
 def stale_entries(root: Path = ROOT) -> Iterator[str]:
     """Yield a message for each entry of `breaking.toml` whose mutant or test no longer fits."""
     mutants = {each.name: each for each in mutants_of(root / "reference")}
-    code, tests = code_by_clause(root), citing_tests_by_clause(root)
+    code, tests = code_by_spec_rule(root), citing_tests_by_spec_rule(root)
     for each in listed_mutants():
         mutant = mutants.get(each.mutant)
         if mutant is None or mutant.change != each.change:
-            yield f"{each.clause}: {each.mutant} is no mutant, or another by now"
-        elif not mutates_any(mutant, code.get(each.clause, ())):
-            yield f"{each.clause}: no code that cites it is changed by {each.mutant}"
-        if without_parameters(each.test) not in {pytest_id(p) for p in tests.get(each.clause, ())}:
-            yield f"{each.clause}: {each.test} does not cite it"
+            yield f"{each.rule_id}: {each.mutant} is no mutant, or another by now"
+        elif not mutates_any(mutant, code.get(each.rule_id, ())):
+            yield f"{each.rule_id}: no code that cites it is changed by {each.mutant}"
+        if without_parameters(each.test) not in {pytest_id(p) for p in tests.get(each.rule_id, ())}:
+            yield f"{each.rule_id}: {each.test} does not cite it"
 
 
 def without_parameters(test: str) -> str:
@@ -269,25 +269,25 @@ def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str,
 
 
 def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
-    """For each clause, try sample mutants of its code until a test citing the clause fails.
+    """For each rule, try sample mutants of its code until a test citing the rule fails.
 
-    Yield (clause id, result), where the result is None if no such mutant is found.
+    Yield (rule id, result), where the result is None if no such mutant is found.
     """
     mutants = mutants_of(ROOT / "reference")
-    code, tests = code_by_clause(), citing_tests_by_clause()
+    code, tests = code_by_spec_rule(), citing_tests_by_spec_rule()
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
-        yield from ((clause, None) for clause in wanted)
+        yield from ((rule_id, None) for rule_id in wanted)
         return
     with Pool(ROOT, pages, 1) as pool:
-        for clause in wanted:
-            places = code.get(clause, ())
-            # Those of the first function first: it is the one that the clause is told of.
+        for rule_id in wanted:
+            places = code.get(rule_id, ())
+            # Those of the first function first: it is the one that the rule is told of.
             suited = [each for place in places for each in mutants if mutates_any(each, [place])]
-            names = {pytest_id(place) for place in tests.get(clause, ())}
+            names = {pytest_id(place) for place in tests.get(rule_id, ())}
             chosen = [test for test in pool.tests if without_parameters(test) in names][:40]
-            killed = _first_killed(pool, clause, sample_evenly(suited), chosen) if chosen else None
-            yield clause, killed
+            killed = _first_killed(pool, rule_id, sample_evenly(suited), chosen) if chosen else None
+            yield rule_id, killed
 
 
 def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:
@@ -297,14 +297,14 @@ def sample_evenly(mutants: list[Mutant]) -> list[Mutant]:
 
 
 def _first_killed(
-    pool: Pool, clause: str, mutants: list[Mutant], tests: list[str]
+    pool: Pool, rule_id: str, mutants: list[Mutant], tests: list[str]
 ) -> Breaker | None:
     """Try the mutants in turn; return a `breaking.toml` entry for the first killed one, or None."""
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
         ((_, answer),) = pool.run_requests([mutant_request(mutant, tests, mutant.name)])
         if answer["verdict"] == "killed":
-            return Breaker(clause, mutant.name, mutant.change, answer["by"])
+            return Breaker(rule_id, mutant.name, mutant.change, answer["by"])
     return None
 
 
@@ -312,19 +312,19 @@ STYLE = ":root{color-scheme:light dark}td,th{text-align:left;vertical-align:top}
 HEAD = ("rule", "code", "tests", "invariants", "violated by")
 
 
-def row_cells(row: ClauseRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
+def row_cells(row: SpecRuleRow) -> tuple[str, *tuple[tuple[str, ...], ...]]:
     """Return the content of each column of a row in the traceability table."""
     return (
-        f"{row.clause.id} {row.clause.title}",
+        f"{row.spec_rule.id} {row.spec_rule.title}",
         tuple(place.text() for place in row.code),
         tuple(f"{place.file}:{place.line}: {place.function}" for place in row.tests),
-        tuple(place.function for place in row.laws),
+        tuple(place.function for place in row.invariants),
         row.broken_by,
     )
 
 
-def as_text(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
-    """Format the table for a terminal: each clause with its links, then the gaps."""
+def as_text(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
+    """Format the table for a terminal: each rule with its links, then the gaps."""
     lines: list[str] = []
     for row in table:
         title, *columns = row_cells(row)
@@ -334,8 +334,8 @@ def as_text(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     return "\n".join([*lines, "", *gaps, summary_line(table, gaps)])
 
 
-def summary_line(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
-    """Return the table's last line, which counts clauses, those shown to break, and gaps."""
+def summary_line(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
+    """Return the table's last line, which counts rules, those shown to break, and gaps."""
     defects = sum(bool(row.defects) for row in table)
     word = "gap" if len(gaps) == 1 else "gaps"
     return (
@@ -344,7 +344,7 @@ def summary_line(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     )
 
 
-def as_markdown(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
+def as_markdown(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
     """Format the traceability table as Markdown, followed by its missing links."""
     lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
     for row in table:
@@ -354,7 +354,7 @@ def as_markdown(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     return "\n".join([*lines, "", *(f"- {gap}" for gap in gaps), summary_line(table, gaps)])
 
 
-def as_html(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
+def as_html(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
     """Format the traceability table and its missing links as a standalone HTML page."""
     head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
     body = []
@@ -362,7 +362,7 @@ def as_html(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
         title, *columns = row_cells(row)
         shown = ["<br>".join(map(escape, found)) or "-" for found in columns]
         data = "".join(f"<td>{each}</td>" for each in shown)
-        body.append(f'<tr id="{row.clause.id}"><th scope="row">{escape(title)}</th>{data}</tr>')
+        body.append(f'<tr id="{row.spec_rule.id}"><th scope="row">{escape(title)}</th>{data}</tr>')
     listed = "".join(f"<li>{escape(gap)}</li>" for gap in gaps)
     return "\n".join(
         [
@@ -376,16 +376,16 @@ def as_html(table: Sequence[ClauseRow], gaps: Sequence[str]) -> str:
     )
 
 
-def as_json(table: Sequence[ClauseRow], gaps: Sequence[str]) -> dict[str, object]:
+def as_json(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> dict[str, object]:
     """Return the traceability table and its missing links as a JSON object."""
     return {
         "clauses": [
             {
-                "id": row.clause.id,
-                "title": row.clause.title,
+                "id": row.spec_rule.id,
+                "title": row.spec_rule.title,
                 "code": [place_json(place) for place in row.code],
                 "tests": [place_json(place) for place in row.tests],
-                "laws": [place_json(place) for place in row.laws],
+                "laws": [place_json(place) for place in row.invariants],
                 "defects": list(row.defects),
                 "mutant": None
                 if row.mutant is None
@@ -409,8 +409,8 @@ def place_json(place: SourcePlace) -> dict[str, object]:
 Form = Literal["text", "json", "markdown", "html"]
 
 
-def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
-    """Print the traceability table for the named clauses, or all. A missing link fails the run."""
+def trace_spec_rules(wanted: Sequence[str], form: Form) -> Exit:
+    """Print the traceability table for the named rules, or all. A missing link fails the run."""
     table = rows_for(wanted)
     missing = (
         table_gaps(table) if not wanted else tuple(h for row in table for h in row.missing_links())
@@ -427,39 +427,41 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
     return exit_code_for_gaps(missing, len(table), "rule")
 
 
-def rows_for(wanted: Sequence[str]) -> tuple[ClauseRow, ...]:
-    """Return the traceability rows of the named chapters, clauses or functions; by default all."""
-    table = clause_rows()
+def rows_for(wanted: Sequence[str]) -> tuple[SpecRuleRow, ...]:
+    """Return the traceability rows of the named chapters, rules or functions; by default all."""
+    table = spec_rule_rows()
     for name in wanted:
         if not find(name).clauses:
             said = f"{name} leads to no rule: name a chapter, a rule or a function"
             raise CommandError(said, Exit.NOTHING)
     ids = {each.id for name in wanted for each in find(name).clauses}
-    return tuple(row for row in table if not wanted or row.clause.id in ids)
+    return tuple(row for row in table if not wanted or row.spec_rule.id in ids)
 
 
 def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
-    """Find a mutant for each wanted clause that nothing breaks, and rewrite `breaking.toml`.
+    """Find a mutant for each wanted rule that nothing breaks, and rewrite `breaking.toml`.
 
-    One of the clause's own tests must kill the mutant. Returns BROKEN if a search finds none.
+    One of the rule's own tests must kill the mutant. Returns BROKEN if a search finds none.
     """
     require_checkout("spec --break")
     table = rows_for(wanted)
     stale = {problem.partition(":")[0] for problem in stale_entries()}
-    broken = {r.clause.id for r in table if r.defects or (r.mutant and r.clause.id not in stale)}
-    lacking = [row.clause.id for row in table if row.clause.id not in broken]
+    broken = {
+        r.spec_rule.id for r in table if r.defects or (r.mutant and r.spec_rule.id not in stale)
+    }
+    lacking = [row.spec_rule.id for row in table if row.spec_rule.id not in broken]
     new: dict[str, Breaker] = {}
     missed: list[str] = []
     with progress_line() as show:
-        for clause, found in find_breaking_mutants(lacking):
+        for spec_rule, found in find_breaking_mutants(lacking):
             if show is not None:
-                show(clause)
+                show(spec_rule)
             if found is None:
-                missed.append(clause)
+                missed.append(spec_rule)
             else:
-                new[clause] = found
+                new[spec_rule] = found
     with locked(LIST):
-        kept = {each.clause: each for each in listed_mutants() if each.clause not in stale} | new
+        kept = {each.rule_id: each for each in listed_mutants() if each.rule_id not in stale} | new
         write_file(LIST, format_mutants(kept[each] for each in sorted(kept)))
     say(f"{counted(len(kept), 'mutant')} listed; none found for {', '.join(missed) or 'no rule'}")
     return exit_code_for_gaps(missed, len(table), "rule")

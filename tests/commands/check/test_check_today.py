@@ -31,7 +31,7 @@ def test_a_run_with_many_nodes_can_be_replayed_by_its_name():
 
 
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():
-    documented, today = ({*dict(each.sampler().tolerance.holes)} for each in (DOCUMENTED, TODAY))
+    documented, today = ({*dict(each.sampler().tolerance.bugs)} for each in (DOCUMENTED, TODAY))
 
     assert {"dead-replica", "moved-head", "older-read"} <= documented - today
     assert {"expired-range", "low-horizon"} <= today

@@ -107,7 +107,7 @@ def test_the_reference_makes_every_transition_of_a_scope(scope: str, golden) -> 
 
 @pytest.mark.slow
 def test_the_exhaustive_suite_includes_committing_and_reading_group_offsets(golden) -> None:
-    """[RNG-24, RNG-26] The consumer of a world commits and resumes by calls of its frontend."""
+    """[RNG-24, RNG-26] The consumer of a scope commits and resumes by calls of its frontend."""
     bench = bench_of(reference_adapter())
 
     cases = exhaustive_suite("read-group-raft", bench.welcome(), ("history",))

@@ -143,7 +143,7 @@ def test_an_unanswered_produce_may_leave_the_end_of_the_range_known_or_unknown()
     assert judged(answered, seed_unrecovered_range=UNLEARNED.run) is not None
 
 
-def test_freedoms_name_calls_of_the_protocol_and_clauses_that_are_written() -> None:
+def test_freedoms_name_calls_of_the_protocol_and_rules_that_are_written() -> None:
     for freedom in FREEDOMS:
         assert freedom.calls <= OPERATIONS.keys()
         assert [clause_of(each).id for each in freedom.clauses] == list(freedom.clauses)

@@ -126,8 +126,8 @@ def test_a_list_that_was_written_without_the_walks_covers_the_bug_in_them(gap, t
 @pytest.mark.slow
 def test_an_entry_with_the_own_cause_of_a_walk_still_covers_it(gap):
     finding = next(each.finding for each in gap if each.finding.key != each.finding.own_key)
-    clause, signature, rule = finding.own_key
-    entry = KnownFailure("walk-history-1", signature, "a reason", "an issue", TODAY, clause, rule)
+    rule_id, signature, rule = finding.own_key
+    entry = KnownFailure("walk-history-1", signature, "a reason", "an issue", TODAY, rule_id, rule)
 
     assert matching_entry(finding, index_entries([entry])) is entry
 

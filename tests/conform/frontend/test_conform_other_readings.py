@@ -156,7 +156,7 @@ def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path
         ),
     ],
 )
-def test_a_departure_fails_over_the_wire_and_is_named_in_a_recording(
+def test_a_mismatch_fails_over_the_wire_and_is_named_in_a_recording(
     deviation, fault, steps, tmp_path
 ):
     """[RDG-20, RDG-41]"""

@@ -52,7 +52,7 @@ FAULTS = {
     "history-an-empty-segment-behind-an-expired-one": "RDG-11",
     "roll-an-answer-for-a-segment-that-is-gone": "ROL-28",
 }
-"""Where its real faults show, and the clauses that they break."""
+"""Where its real faults show, and the rules that they break."""
 
 
 def bench_of(adapter: ReferenceAdapter) -> Bench:
@@ -102,10 +102,10 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
 
 
 def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
-    holes = {name: is_closed for each in played.values() for name, is_closed in each.holes.items()}
+    bugs = {name: is_closed for each in played.values() for name, is_closed in each.bugs.items()}
 
-    assert {name for name, is_closed in holes.items() if is_closed} == {"F23"}
-    assert {"F6", "F49"} <= holes.keys()
+    assert {name for name, is_closed in bugs.items() if is_closed} == {"F23"}
+    assert {"F6", "F49"} <= bugs.keys()
 
 
 @pytest.mark.parametrize("level", ["L1", "L2", "L3"])
@@ -134,8 +134,8 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
     before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
     after = bench_of(mended).play(played_run, played_run.steps, level)
 
-    assert (before.finding, before.holes[name]) == (None, False)
-    assert (after.finding, after.holes[name]) == (None, True)
+    assert (before.finding, before.bugs[name]) == (None, False)
+    assert (after.finding, after.bugs[name]) == (None, True)
 
 
 def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
@@ -150,7 +150,7 @@ def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
 
 
 @pytest.mark.slow
-def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) -> None:
+def test_a_run_tells_of_open_bugs_and_does_not_fail_for_them(capsys, golden) -> None:
     code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
 
     said = capsys.readouterr().out

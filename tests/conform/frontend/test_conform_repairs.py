@@ -4,7 +4,7 @@ import jsonschema_rs
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.open_bugs import OUTSIDE, hole_verdicts
+from malachi_model.checker.conform.frontend.reports.open_bugs import OUTSIDE, bug_verdicts
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, run_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
@@ -13,7 +13,7 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_br
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits, protocol_schema
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.observe.simulation.campaign import Campaign
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
@@ -36,7 +36,7 @@ def with_repairs(*names, **more):
 
 def statuses(bench):
     """The status of each known bug, given the repairs that the harness detects."""
-    return {each.hole: each.status for each in hole_verdicts(bench.detect_repairs("L3"))}
+    return {each.protocol_bug: each.status for each in bug_verdicts(bench.detect_repairs("L3"))}
 
 
 def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
@@ -54,26 +54,26 @@ def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
 
 
 @pytest.mark.slow
-def test_a_hole_is_closed_by_its_repairs_alone():
+def test_a_bug_is_closed_by_its_repairs_alone():
     before, after = statuses(with_repairs()), statuses(with_repairs("keep-edge"))
 
-    assert before.keys() == {each.name for each in CAUSES}
+    assert before.keys() == {each.name for each in PROTOCOL_BUGS}
     assert "closed" not in before.values()
-    closed = {hole for hole, status in after.items() if status != before[hole]}
+    closed = {bug for bug, status in after.items() if status != before[bug]}
     assert closed == {"refused-command", "expired-range", "split-ids", "partial-view"}
-    assert {after[hole] for hole in closed} == {"closed"}
+    assert {after[bug] for bug in closed} == {"closed"}
 
 
-def test_a_closed_hole_names_its_finding_that_needs_another_repair():
+def test_a_closed_bug_names_its_finding_that_needs_another_repair():
     def reason(*repairs):
-        found = hole_verdicts(with_repairs(*repairs).detect_repairs("L3"))
-        return next(each.reason for each in found if each.hole == "uncommitted-read")
+        found = bug_verdicts(with_repairs(*repairs).detect_repairs("L3"))
+        return next(each.reason for each in found if each.protocol_bug == "uncommitted-read")
 
     assert "F31 also needs fetch-topic" in reason("read-horizon")
     assert "F31" not in reason("read-horizon", "fetch-topic")
 
 
-def test_no_hole_is_open_with_all_repairs_and_none_of_a_store_is_closed():
+def test_no_bug_is_open_with_all_repairs_and_none_of_a_store_is_closed():
     found = statuses(with_repairs(*EVERY))
 
     assert "open" not in found.values()
@@ -147,13 +147,13 @@ def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("has", "demanded", "clauses"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
+    ("has", "demanded", "rule_ids"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
 )
-def test_a_cluster_demands_its_repairs_of_an_adapter(has, demanded, clauses):
+def test_a_cluster_demands_its_repairs_of_an_adapter(has, demanded, rule_ids):
     remote = AdapterMember(with_repairs(*has), demanded)
     members = [remote, remote, LocalMember(repairs=demanded)]
     campaign = Campaign(members, Shape(actions=30, repairs=demanded))
 
     assert len(list(campaign.play_seeds("1", 1))) == 1
-    assert [clause for _, clause in campaign.departures] == clauses
-    assert not campaign.holes
+    assert [rule_id for _, rule_id in campaign.mismatches] == rule_ids
+    assert not campaign.bugs

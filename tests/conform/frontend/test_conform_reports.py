@@ -44,10 +44,10 @@ DAY = date(2026, 1, 1)
 VOID = {"meta", "br"}
 
 
-def result(at: int, outcome: Outcome, clause: str = "ROL-6", note: str = "") -> ScenarioResult:
+def result(at: int, outcome: Outcome, rule_id: str = "ROL-6", note: str = "") -> ScenarioResult:
     """A made-up result with this outcome, for the shipped scenario at index `at`."""
     is_finding = outcome.startswith(("fail/", "error/"))
-    finding = CallMismatch(outcome, 0, "f1", "read", HOSTILE, clause) if is_finding else None
+    finding = CallMismatch(outcome, 0, "f1", "read", HOSTILE, rule_id) if is_finding else None
     return ScenarioResult(
         shipped_scenarios()[at], outcome, "L3", 2, finding, note=note, lines=LINES
     )

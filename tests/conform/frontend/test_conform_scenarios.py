@@ -1,4 +1,4 @@
-"""The named scenarios together: each clause, each reply and each answer of an effect is in one."""
+"""The named scenarios together: each rule, each reply and each answer of an effect is in one."""
 
 from collections import Counter
 from functools import cache
@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     read_unobserved,
-    unobserved_clauses,
+    unobserved_spec_rules,
 )
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import SUFFIX, shipped_scenarios
@@ -67,12 +67,12 @@ def answers() -> Counter[str]:
     return found
 
 
-def test_each_clause_has_a_scenario_or_a_reason_to_have_none() -> None:
-    cited = {clause for scenario in shipped_scenarios() for clause in scenario.clauses}
-    listed = set(unobserved_clauses())
+def test_each_rule_has_a_scenario_or_a_reason_to_have_none() -> None:
+    cited = {spec_rule for scenario in shipped_scenarios() for spec_rule in scenario.clauses}
+    listed = set(unobserved_spec_rules())
 
     assert cited | listed == {
-        clause.id for clause in clauses() if clause.chapter not in {TODAY, TARGET}
+        spec_rule.id for spec_rule in clauses() if spec_rule.chapter not in {TODAY, TARGET}
     }
     assert not cited & listed
 
@@ -112,9 +112,9 @@ def test_each_argument_of_a_call_is_given_in_a_scenario() -> None:
 def test_no_reason_stands_twice_or_says_nothing() -> None:
     found = read_unobserved()
 
-    assert len(found["clause"]) == len(unobserved_clauses())
+    assert len(found["rule"]) == len(unobserved_spec_rules())
     assert len(found["reply"]) == len({each["name"] for each in found["reply"]})
-    assert all(each["reason"] for each in (*found["clause"], *found["reply"]))
+    assert all(each["reason"] for each in (*found["rule"], *found["reply"]))
 
 
 @pytest.mark.parametrize("way", sorted(WAYS))

@@ -57,7 +57,7 @@ def test_the_reference_conforms_to_itself_in_every_mode(mode: Mode) -> None:
     assert judged(*STEPS, mode=mode) is None
 
 
-def test_a_wrong_reply_is_named_with_the_allowed_one_and_its_clause() -> None:
+def test_a_wrong_reply_is_named_with_the_allowed_one_and_its_rule() -> None:
     def nothing(front: Frontend, _args: Arguments, _effects: Effects) -> Answered:
         return front, ()
 

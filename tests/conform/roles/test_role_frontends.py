@@ -1,4 +1,4 @@
-"""A frontend is held to each of its clauses, and to none of the reference's free choices."""
+"""A frontend is held to each of its rules, and to none of the reference's free choices."""
 
 from dataclasses import replace
 
@@ -88,7 +88,7 @@ def never_times_out(node, event):
 
 
 @pytest.mark.parametrize(
-    ("step", "race", "clause"),
+    ("step", "race", "rule_id"),
     [
         (takes_a_reply_of_any_segment, "refusals-of-an-earlier-segment", "TGT-39"),
         (counts_silence_anew_at_each_retry, "primary-that-stays-cut-off", "TGT-45"),
@@ -99,10 +99,10 @@ def never_times_out(node, event):
         (never_times_out, "requests-that-time-out", "TGT-45"),
     ],
 )
-def test_a_mistake_breaks_its_clause_in_a_race_of_the_default_test(step, race, clause, tmp_path):
+def test_a_mistake_breaks_its_rule_in_a_race_of_the_default_test(step, race, rule_id, tmp_path):
     failure = first_failure(programs_of("frontend", tmp_path, step), [race])
 
-    assert clause in failure.rule.split(", ")
+    assert rule_id in failure.rule.split(", ")
 
 
 # Other free choices.

@@ -233,7 +233,7 @@ def test_a_vnode_that_lets_the_newest_producers_go_first_breaks_the_rule_of_turn
     assert "TGT-67" in failure.rule
 
 
-def test_a_vnode_that_ignores_suspicion_breaks_the_clause_of_placement(tmp_path):
+def test_a_vnode_that_ignores_suspicion_breaks_the_rule_of_placement(tmp_path):
     step = with_new_heads(lambda *_: ("b1", "b2", "b3"))
 
     failure = first_failure(programs_of("vnode", tmp_path, step), ["suspected-broker"])
@@ -355,7 +355,7 @@ def test_an_invented_answer_of_any_kind_is_a_failure_and_no_error(result, tmp_pa
         assert first_failure(programs, ["every-operation"]) is not None, operation
 
 
-def test_a_silent_frontend_breaks_the_clause_of_a_new_request(tmp_path):
+def test_a_silent_frontend_breaks_the_rule_of_a_new_request(tmp_path):
     programs = programs_of("frontend", tmp_path, lambda node, _: (node, ()))
 
     failure = first_failure(programs, ["idle-head"])
@@ -364,16 +364,16 @@ def test_a_silent_frontend_breaks_the_clause_of_a_new_request(tmp_path):
     assert "it sends nothing" in failure.details
 
 
-def test_a_silent_coordinator_breaks_a_promise_of_service(tmp_path):
+def test_a_silent_coordinator_breaks_a_promise_of_liveness(tmp_path):
     programs = programs_of("coordinator", tmp_path, lambda node, _: (node, ()))
 
     failure = first_failure(programs, ["idle-head"])
 
-    assert failure.rule.split()[0] in trials.SERVICE
+    assert failure.rule.split()[0] in trials.LIVENESS
     assert "c1 last sent about t/r0/s0: nothing" in failure.details
 
 
-def test_a_failure_of_service_shows_the_last_reports_and_orders_about_its_segment(tmp_path):
+def test_a_failure_of_liveness_shows_the_last_reports_and_orders_about_its_segment(tmp_path):
     def never_moving(node, event):
         return without(coordinator.step(node, event), lambda it: isinstance(it, m.MoveReplica))
 

@@ -83,9 +83,9 @@ def test_exported_calls_diverge_from_their_case_only_at_a_seeded_defect(path: Pa
     case = load_case(path)
     is_of_the_machine = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
 
-    departs_at = export_case(case).departs_at
+    mismatch_at = export_case(case).mismatch_at
 
-    assert departs_at == (case.breaks.step if is_of_the_machine and case.breaks else None)
+    assert mismatch_at == (case.breaks.step if is_of_the_machine and case.breaks else None)
 
 
 def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() -> None:
@@ -103,12 +103,12 @@ def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() ->
 
 
 def test_exported_keys_hash_to_the_same_ranges_as_in_the_model() -> None:
-    """[PRD-3] A broker hashes keys, where a world takes them by the number that they spell."""
+    """[PRD-3] A broker hashes keys, where a scope takes them by the number that they spell."""
     exported = export_case(load_case(DATA / "findings" / "F11.toml"))
 
     (planned,) = [call for call in calls_of(exported) if call.get("call") == "produce_plan"]
     assert planned["reply"]["ok"][0][0][0] == ["t", 3]
-    assert exported.departs_at is None
+    assert exported.mismatch_at is None
 
 
 def test_a_read_of_the_control_plane_is_remembered_until_it_is_installed() -> None:
@@ -140,7 +140,7 @@ def test_an_exported_fence_timeout_advances_the_clock_of_its_frontend() -> None:
 
     sent = [call for call in calls_of(exported)[1:] if call["call"] == "fences_to_send"]
     assert [(call["args"]["now"], len(call["reply"])) for call in sent] == [(0, 1), (1, 1)]
-    assert exported.departs_at is None
+    assert exported.mismatch_at is None
 
 
 @pytest.mark.parametrize(
@@ -165,10 +165,10 @@ def test_a_command_that_nobody_answers_is_scripted(outcome: str, fault: dict[str
 
     last = calls_of(exported)[-1]
     assert last["args"]["fault"] == {"command": {**fault, "at": 0}}
-    assert exported.departs_at is None
+    assert exported.mismatch_at is None
 
 
-def test_a_world_without_frontends_has_states_and_no_calls(golden) -> None:
+def test_a_scope_without_frontends_has_states_and_no_calls(golden) -> None:
     trace = search(relay(losses=None)).trace
     assert trace is not None
 

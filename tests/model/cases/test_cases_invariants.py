@@ -112,7 +112,7 @@ EXPIRED = (
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("name", "step", "law", "clause", "finding"),
+    ("name", "step", "invariant", "rule_id", "finding"),
     [
         ("expired-head", 18, "acknowledged_records_lie_below_the_edge", "ROL-35", "F46"),
         ("newest-expired", 22, "an_expired_id_is_not_given_again", "PRD-10", "F16"),
@@ -127,16 +127,21 @@ EXPIRED = (
         ),
     ],
 )
-def test_an_incident_that_harms_clients_exits_1_with_its_law_and_step(
-    name: str, step: int, law: str, clause: str, finding: str, capsys: pytest.CaptureFixture[str]
+def test_an_incident_that_harms_clients_exits_1_with_its_invariant_and_step(
+    name: str,
+    step: int,
+    invariant: str,
+    rule_id: str,
+    finding: str,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     code = run(["run", str(INCIDENTS / f"{name}.toml")])
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
-    assert f"  step {step} breaks {law} [{clause}]: " in said
+    assert f"  step {step} breaks {invariant} [{rule_id}]: " in said
     assert f"known counterexample {finding} " in said
-    assert run_case(load_case(INCIDENTS / f"{name}.toml")).broken[0].law == law
+    assert run_case(load_case(INCIDENTS / f"{name}.toml")).broken[0].invariant == invariant
 
 
 def test_the_report_of_incidents_keeps_to_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
@@ -256,13 +261,15 @@ STORIES_OF_HARM = {
 
 
 @pytest.mark.parametrize("name", STORIES_OF_HARM)
-def test_a_story_that_harms_clients_breaks_the_law_that_says_so(name: str) -> None:
-    steps, brokers, (step, law, finding) = STORIES_OF_HARM[name]
+def test_a_story_that_harms_clients_breaks_the_invariant_that_says_so(name: str) -> None:
+    steps, brokers, (step, invariant, finding) = STORIES_OF_HARM[name]
 
     result = told(*steps, brokers=brokers)
 
     first = result.broken[0]
-    assert (first.step, first.law) == (step, law), [each.text() for each in result.broken]
+    assert (first.step, first.invariant) == (step, invariant), [
+        each.text() for each in result.broken
+    ]
     assert (first.finding or "").partition(" ")[0] == (finding or "")
     assert result.verdict == "broken"
 
@@ -373,7 +380,7 @@ def test_a_correct_run_violates_no_invariant(name: str, mode: str) -> None:
 
     result = told(*steps, mode=mode, brokers=brokers)
 
-    assert [each.text() for each in (*result.broken, *result.departures)] == []
+    assert [each.text() for each in (*result.broken, *result.mismatches)] == []
     assert result.verdict == "as expected"
 
 
@@ -382,7 +389,7 @@ def test_a_broker_that_is_its_own_control_plane_is_judged_by_what_it_lists() -> 
 
     assert told(*steps, mode="memory").verdict == "as expected"
     lost = told(*steps, f'replica = "p"\nsegment = {SEGMENT}\nholds = 0', mode="memory")
-    assert lost.broken[0].law == STANDS
+    assert lost.broken[0].invariant == STANDS
 
 
 def test_a_case_is_judged_by_the_invariants_of_harm_too() -> None:
@@ -390,11 +397,13 @@ def test_a_case_is_judged_by_the_invariants_of_harm_too() -> None:
 
     broken = told(*steps, brokers=brokers).broken
 
-    assert (step, "no_acknowledged_record_is_lost") in [(each.step, each.law) for each in broken]
+    assert (step, "no_acknowledged_record_is_lost") in [
+        (each.step, each.invariant) for each in broken
+    ]
 
 
 def test_a_case_may_expect_the_harm_that_follows_from_another_one() -> None:
-    """The law that is named breaks there for the first time, whatever broke before."""
+    """The invariant that is named breaks there for the first time, whatever broke before."""
     text = (INCIDENTS / "range-starts-again.toml").read_text("utf-8")
     said = f'[breaks]\nlaw = "{ONE_OFFSET}"\nstep = 15\n\n[[steps]]'
 
@@ -413,7 +422,7 @@ def test_a_group_that_resumes_elsewhere_than_it_committed_is_harmed() -> None:
 
     assert told(*steps).verdict == "as expected"
     late = told(*steps, call("refresh", 'snapshot = "old"'), resume)
-    assert [each.law for each in late.broken] == ["a_group_resumes_where_it_committed"]
+    assert [each.invariant for each in late.broken] == ["a_group_resumes_where_it_committed"]
 
 
 def test_a_case_can_expect_parts_of_a_reply_and_absent_state_entries() -> None:
@@ -423,7 +432,7 @@ def test_a_case_can_expect_parts_of_a_reply_and_absent_state_entries() -> None:
 
     assert told(*steps, consume(more=parts.replace("{}", '"v"'))).verdict == "as expected"
     wrong = told(*steps, consume(more=parts.replace("{}", '"w"')), produce("w", more=nothing))
-    assert [each.path for each in wrong.departures] == [
+    assert [each.path for each in wrong.mismatches] == [
         "reply.ok[0][0].value",
         "state.offsets[t.0]",
         "state.segments[t.0]",
@@ -478,6 +487,6 @@ def test_a_finding_is_recognised_when_its_exported_calls_are_run(name: str, tmp_
     result = run_case(case_expecting(file))
 
     named = {(each.finding or "").partition(" ")[0] for each in result.broken}
-    # Two worlds tell the same story of a record that was read and then cut.
+    # Two scopes tell the same story of a record that was read and then cut.
     assert {"F17": "F31"}.get(name, name) in named, [each.text() for each in result.broken]
-    assert result.departures == ()
+    assert result.mismatches == ()

@@ -20,13 +20,13 @@ STORED = re.compile(rf"({BATCH})\b.* stored at (\d+)(?: to (\d+))?")
 
 def walked(scope, batches):
     """Yield each state of seeded random walks, with its stage and the records of each batch."""
-    world = replace(settings_named(scope), **{"batches": batches} if batches else {})
-    stage = ModelStepper(build_model(scope, world), scope_named(scope).show)
+    setup = replace(settings_named(scope), **{"batches": batches} if batches else {})
+    stage = ModelStepper(build_model(scope, setup), scope_named(scope).show)
     for seed in range(60):
         path, chance = [stage.first], random.Random(seed)
         while len(path) < 20 and (choices := stage.choices(path)):
             path.append(stage.take(path, chance.choice(choices).token))
-            yield path[-1], stage, world.records
+            yield path[-1], stage, setup.records
 
 
 @pytest.mark.slow

@@ -113,7 +113,7 @@ def test_a_crash_elsewhere_is_not_taken_for_that_of_a_head_without_replicas(
     assert [one.n for one in result.differences] == [other]
 
 
-def test_an_entry_of_another_clause_or_path_explains_nothing() -> None:
+def test_an_entry_of_another_rule_or_path_explains_nothing() -> None:
     (kind,) = (each for each in KINDS if each.call == "active_roll")
 
     for entry in (replace(kind, clause="ROL-23"), replace(kind, path="state")):

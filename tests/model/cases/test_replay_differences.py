@@ -35,7 +35,7 @@ def swap_effects(line: Line) -> None:
 
 
 @pytest.mark.parametrize(
-    ("number", "n", "change", "path", "clause"),
+    ("number", "n", "change", "path", "rule_id"),
     [
         (ROLL, 3, put("effects.0.request.4", 7), "effects[0].request[4]", "PRD-10"),
         (
@@ -111,13 +111,13 @@ def swap_effects(line: Line) -> None:
     ],
 )
 def test_a_change_of_any_kind_is_reported_at_its_place(
-    tmp_path: Path, number: str, n: int, change: Callable[[Line], object], path: str, clause: str
+    tmp_path: Path, number: str, n: int, change: Callable[[Line], object], path: str, rule_id: str
 ) -> None:
     result = replay_paths([changed(tmp_path, number, n, change)])
 
     assert (result.verdict, exit_code_of(result)) == ("differs", 1)
     first = result.differences[0]
-    assert (first.n, first.line, first.first.path, first.clause) == (n, n + 2, path, clause)
+    assert (first.n, first.line, first.first.path, first.clause) == (n, n + 2, path, rule_id)
 
 
 def leaves(term: Any, place: str) -> Iterator[str]:

@@ -130,7 +130,7 @@ def test_an_exception_in_the_reference_becomes_a_raise_reply(golden) -> None:
     running = new_testbed(Preamble("it", "it", Plane("memory")))
 
     reply = do_call(
-        CallContext(running, "a", Environment(running.world)),
+        CallContext(running, "a", Environment(running.backend)),
         call_spec_named("restart"),
         {},
         broken,

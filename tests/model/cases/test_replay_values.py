@@ -164,5 +164,5 @@ def test_a_recorded_view_keeps_what_recordings_do_not_show() -> None:
     assert "u" in found.topics
 
 
-def test_every_call_of_the_format_names_its_clause() -> None:
+def test_every_call_of_the_format_names_its_rule() -> None:
     assert set(broken_rules.CALLS) == set(CALLS)

@@ -278,7 +278,7 @@ def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path
 
     validator("check").validate(json.loads(done.stdout))
     assert (outcome_of(done)[0], done.returncode) == ("broken", Exit.BROKEN)
-    assert again.returncode == Exit.OK  # the case expects the breach
+    assert again.returncode == Exit.OK  # the case expects the violation
 
 
 @pytest.mark.long

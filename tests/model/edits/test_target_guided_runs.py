@@ -124,7 +124,7 @@ def test_a_novel_message_is_checked_against_its_guarantee_before_any_harm(early_
 
     assert ([each.kind for each in step.novel], step.is_suspect) == (["Stored"], True)
     assert player.false_guarantee.startswith("the Stored of ")
-    assert not player.breaches
+    assert not player.violations
 
 
 @pytest.mark.slow
@@ -135,8 +135,11 @@ def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknow
 
     *_, last = GuidedRuns(versions).play(trial, versions.probed)
 
-    assert last.player.breaches
-    assert play_script(layout, last.script, versions.probed).player.breaches == last.player.breaches
+    assert last.player.violations
+    assert (
+        play_script(layout, last.script, versions.probed).player.violations
+        == last.player.violations
+    )
 
 
 @pytest.mark.slow
@@ -149,7 +152,7 @@ def test_no_follow_up_harms_the_reference(seed):
 
     runs = GuidedRuns(versions).play(trial, versions.probed)
 
-    assert [run.player.breaches for run in runs] == [[]] * 4
+    assert [run.player.violations for run in runs] == [[]] * 4
 
 
 @pytest.mark.slow

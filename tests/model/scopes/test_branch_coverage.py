@@ -94,6 +94,6 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
             )
             assert Sample(frozenset(repairs), range(100)).play().failing is None
 
-    assert (repaired.runs, repaired.failing, repaired.holes) == (len(SEEDS), None, {})
+    assert (repaired.runs, repaired.failing, repaired.bugs) == (len(SEEDS), None, {})
     assert (documented.runs, documented.failing) == (len(SEEDS), None)
-    assert len(documented.holes) >= 8
+    assert len(documented.bugs) >= 8

@@ -7,7 +7,7 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.defects.seeding import build_without_laws
+from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.scopes import counts, sizes
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
@@ -16,7 +16,7 @@ from malachi_model.checker.support.exits import Exit
 NAME = "overlap-raft"
 SCOPE = scope_named(NAME)
 RECORD = counts.recorded_counts()
-LAW = next(name for name, each in RECORD[NAME].items() if each.met not in {"0", "-"})
+INVARIANT = next(name for name, each in RECORD[NAME].items() if each.met not in {"0", "-"})
 
 
 @pytest.fixture
@@ -34,14 +34,14 @@ def record(tmp_path, monkeypatch):
 
 def test_every_counted_scope_and_no_other_is_on_record():
     assert RECORD.keys() == {
-        each.name for each in ALL_SCOPES if each.is_counted and not each.is_uncut
+        each.name for each in ALL_SCOPES if each.is_counted and not each.is_lossy
     }
 
 
 def test_a_scope_with_one_run_claims_only_the_invariants_that_it_reaches():
     scope = scope_named("client-lone-record")
 
-    met = {law.name: law.met for law in search(scope.build()).laws}
+    met = {invariant.name: invariant.met for invariant in search(scope.build()).laws}
 
     claimed = {name for name in met if counts.is_claimed(scope, name)}
     assert claimed == {name for name in met if met[name]}
@@ -57,13 +57,15 @@ def test_the_counts_depend_on_neither_engine_nor_workers(name):
 
     for options in ways:
         report = search(scope_named(name).build(), options=options)
-        assert {law.name: counts.invariant_counts(law) for law in report.laws} == RECORD[name]
+        assert {
+            invariant.name: counts.invariant_counts(invariant) for invariant in report.laws
+        } == RECORD[name]
 
 
 def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     record, monkeypatch, capsys, golden
 ):
-    weaker = replace(SCOPE, build=lambda: build_without_laws(SCOPE.build, [LAW]))
+    weaker = replace(SCOPE, build=lambda: build_without_invariants(SCOPE.build, [INVARIANT]))
     monkeypatch.setattr(check_selection, "scope_named", lambda _: weaker)
     before = record.read_text().splitlines()
 
@@ -71,16 +73,16 @@ def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     assert capsys.readouterr().out.startswith(f"{NAME}: changed, ")
     assert run(["check", NAME, "--format", "json"]) == Exit.BROKEN
     (scope,) = json.loads(capsys.readouterr().out)["scopes"]
-    golden("check", scope["problem"], LAW)
+    golden("check", scope["problem"], INVARIANT)
 
     assert run(["check", NAME, "--record"]) == Exit.OK
     assert run(["check", NAME]) == Exit.OK
     assert len(record.read_text().splitlines()) < len(before)
-    fewer = {name: each for name, each in RECORD[NAME].items() if name != LAW}
+    fewer = {name: each for name, each in RECORD[NAME].items() if name != INVARIANT}
     assert counts.recorded_counts() == RECORD | {NAME: fewer}
 
 
-@pytest.mark.parametrize("more", [[], ["--without", LAW], ["--max-states", "1"]])
+@pytest.mark.parametrize("more", [[], ["--without", INVARIANT], ["--max-states", "1"]])
 def test_recording_an_unchanged_or_partial_search_changes_no_byte(record, more):
     before = record.read_bytes()
 
@@ -103,14 +105,17 @@ def test_recording_an_unchanged_or_partial_search_changes_no_byte(record, more):
 )
 def test_each_difference_is_named_and_a_loss_also_where_the_size_differs(changes, is_lost, golden):
     report = search(SCOPE.build())
-    laws = tuple(replace(law, **changes) if law.name == LAW else law for law in report.laws)
-    changed = replace(report, laws=laws)
+    invariants = tuple(
+        replace(invariant, **changes) if invariant.name == INVARIANT else invariant
+        for invariant in report.laws
+    )
+    changed = replace(report, laws=invariants)
 
     assert counts.count_problem(SCOPE, report, is_resized=False) is None
     problem = counts.count_problem(SCOPE, changed, is_resized=False)
     resized = counts.count_problem(SCOPE, changed, is_resized=True) or ""
-    assert (LAW in resized) == is_lost
-    golden("check", [problem, resized], LAW)
+    assert (INVARIANT in resized) == is_lost
+    golden("check", [problem, resized], INVARIANT)
 
 
 def test_a_missing_record_fails_the_check(record, capsys, golden):
@@ -121,7 +126,7 @@ def test_a_missing_record_fails_the_check(record, capsys, golden):
 
 
 def test_a_merge_conflict_in_the_record_is_reported_with_its_line(record, capsys):
-    record.write_text(f"{LAW}\n<<<<<<< HEAD\n")
+    record.write_text(f"{INVARIANT}\n<<<<<<< HEAD\n")
 
     assert run(["check", NAME]) == Exit.USAGE
     assert "counts.txt:2: " in capsys.readouterr().err

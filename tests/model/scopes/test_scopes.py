@@ -35,7 +35,7 @@ MADE_OF = {
     *("split before", "stores", "time", "writers", "first", "together", "last"),
     *("callers", "messages"),
 }
-"""What a world is made of: no state would go on but for it."""
+"""What a scope is made of: no state would go on but for it."""
 NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
 
 
@@ -65,8 +65,8 @@ KNOWN = {defect.name for defect in DEFECTS} | {finding.name for finding in FINDI
 def judged_by(model) -> set[str]:
     """The names of a model's invariants, goals and rules."""
     return {
-        *(law.name for law in model.laws),
-        *(law.name for law in model.step_laws),
+        *(invariant.name for invariant in model.laws),
+        *(invariant.name for invariant in model.step_laws),
         *(goal.name for goal in model.goals),
         *(goal.name for goal in model.progress),
         *(step.rule_name for step in model.steps),
@@ -76,7 +76,7 @@ def judged_by(model) -> set[str]:
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
 def test_each_bound_names_what_requires_its_size(scope: Scope) -> None:
-    """A named defect or finding, or a law, goal or rule of the world that would be idle."""
+    """A named defect or finding, or an invariant, goal or rule of the scope that would be idle."""
     model = scope.build()
     bounds, known = model.bounds, judged_by(model) | KNOWN
     limited = {limit.bound for limit in model.limits}
@@ -114,7 +114,7 @@ SMALLER = (
     *("restart:batches=0+1,segments=1,faults=0", "restart-raft:batches=0+1,segments=1,faults=0"),
     *("expire-remembered:batches=1+0,restarts=0", "overlap", "unread", "unread-raft"),
 )
-"""For each world a size of it that a loop can count which remembers nothing."""
+"""For each scope a size of it that a loop can count which remembers nothing."""
 OF_THE_SAME_STEPS = {
     "settling": "batches",
     "renewing": "recovery",
@@ -128,7 +128,7 @@ OF_THE_SAME_STEPS = {
     "split-wide": "split-lost",
     "expiring-remembered": "expire-remembered",
 }
-"""Worlds that other ones count for: the same steps, with other bounds."""
+"""Scopes that other ones count for: the same steps, with other bounds."""
 
 
 @pytest.mark.slow_except(every=35)
@@ -159,14 +159,14 @@ def test_every_scope_has_a_smaller_version_that_is_cross_checked() -> None:
 
 
 def base_of(name: str) -> str:
-    """The name of a world without its mode and what stands behind the colon."""
+    """The name of a scope without its mode and what stands behind the colon."""
     return name.partition(":")[0].removesuffix("-raft")
 
 
 UNDER_WAY = {"fences", "reads under way"}
 """Bounds that have no step beyond."""
 WITHOUT_SETTINGS = {"repairs", "settling", "renewing", "holding", "split-again", "read-settling"}
-"""Small sizes of other worlds, judged on what they come to."""
+"""Small sizes of other scopes, judged on what they come to."""
 FEW = 3_000
 
 

@@ -24,7 +24,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.observe.logs.lines import LogFile, Numbering
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_format import FORMAT, range_id_of
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
@@ -197,7 +197,7 @@ def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("option", ["--all", "--history=clients"])
-def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_path, option):
+def test_a_checker_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_path, option):
     lost = whole(produce(0, "1"), {"ok": 0}, consume(9, final=True), page(9, 0))
     (tmp_path / "clients").write_bytes(text_of(lost))
     fence = {"event": "fence", "node": "b", "time": 0, "segment": [["t", 0], 0]}
@@ -313,7 +313,7 @@ def test_reading_ahead_changes_no_report(seed):
         numbering = Numbering(report)
         batches = [lines[at : at + size] for at in range(0, len(lines), size)]
         read = numbering.deduplicate(LogFile("log", report, numbering).parse_events(batches))
-        judge_events(read, EventLogJudge(report), beyond)
+        judge_events(read, EventLogChecker(report), beyond)
         return report.as_json(), list(report.report_lines(100))
 
     for beyond in (None, 0):
@@ -330,7 +330,7 @@ def test_a_produce_is_checked_with_the_options_that_are_current_at_that_event():
     assert not judged([header, *numbered([*events[:at], produce])]).impossible
     wrong = judged([header, *numbered([*events[:at], moved, produce])]).impossible
 
-    assert [(each.law, each.place.line) for each in wrong] == [("produce", at + 3)]
+    assert [(each.invariant, each.place.line) for each in wrong] == [("produce", at + 3)]
 
 
 @pytest.mark.parametrize("number", [1.0, True])

@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
 from malachi_model.checker.observe.logs import controlplane, log_checker, segments, stamps, stores
 from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
 from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker
 from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
@@ -78,7 +78,7 @@ def adopted(last):
     return {"event": "adopt_offsets", "node": "f", "args": args}
 
 
-def clauses(report):
+def spec_rules(report):
     """Return the rule that each impossible event violates."""
     return [each.clause for each in report.impossible]
 
@@ -127,7 +127,7 @@ def is_stored(line):
 @pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
 def test_the_recommended_kinds_of_events_suffice_to_find_the_wrong_call(name):
     run = departing(faulty_broker_named(name), actions=30)
-    step = run.steps[run.departure.step]
+    step = run.steps[run.mismatch.step]
 
     first = judged(event_log_lines(run, RECOMMENDED)).impossible[0].place
 
@@ -160,7 +160,7 @@ def with_a_free_reader(*faults):
 def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
     run, lines, _ = with_a_free_reader("lose", "expire")
 
-    assert (run.departure, judged(lines).impossible) == (None, [])
+    assert (run.mismatch, judged(lines).impossible) == (None, [])
 
 
 @pytest.mark.slow
@@ -181,7 +181,7 @@ def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothin
 def test_a_fault_is_found_without_stamps():
     run = departing(faulty_broker_named("D58"), actions=20)
 
-    assert judged(event_log_lines(run, has_stamps=False)).impossible[0].law == "read"
+    assert judged(event_log_lines(run, has_stamps=False)).impossible[0].invariant == "read"
 
 
 def test_every_field_of_a_frontend_is_in_its_stamp_or_a_known_exception():
@@ -208,7 +208,7 @@ def test_a_change_without_a_call_is_impossible_unless_lines_or_kinds_are_missing
     lines.remove(next(each for each in lines if each.get("event") == "produce_plan"))
     whole = thinned(lines, KINDS)
 
-    assert judged(whole).impossible[0].law == "continuity"
+    assert judged(whole).impossible[0].invariant == "continuity"
     assert not judged(lines).impossible
     assert not judged([whole[0] | {"kinds": ["seal", "roll"]}, *whole[1:]]).impossible
 
@@ -221,7 +221,7 @@ def test_views_and_replies_are_compared_with_the_control_planes_log():
     )
     next(each for each in lines if each.get("event") == "produce_plan")["effects"][0]["index"] = 1
 
-    assert [each.law for each in judged(lines).impossible] == ["replies", "refresh"]
+    assert [each.invariant for each in judged(lines).impossible] == ["replies", "refresh"]
 
 
 def test_an_incomplete_stamp_is_undecided():
@@ -268,7 +268,7 @@ def test_an_incomplete_stamp_is_undecided():
     ],
 )
 def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events, broken):
-    assert clauses(log(*events)) == broken
+    assert spec_rules(log(*events)) == broken
 
 
 def test_a_sealed_length_that_only_a_non_replica_confirms_is_undecided(golden):
@@ -279,28 +279,28 @@ def test_a_sealed_length_that_only_a_non_replica_confirms_is_undecided(golden):
 
 
 def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():
-    assert clauses(log(*OPENED, SEALED, fence(3, time=320), is_whole=False)) == []
-    assert clauses(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
+    assert spec_rules(log(*OPENED, SEALED, fence(3, time=320), is_whole=False)) == []
+    assert spec_rules(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
 
 
 def test_an_undecidable_acknowledgement_does_not_delay_a_later_violation():
-    judge, header = (
-        EventLogJudge(LogReport()),
+    checker, header = (
+        EventLogChecker(LogReport()),
         {"format": FORMAT, "kinds": ["fence"], "skew_ms": 0, "since": 0},
     )
     events = enumerate([*OPENED, adopted(1), SEALED, fence(3)], 1)
     lines = map(to_json_line, [header, *({"time": at, **each} for at, each in events)])
 
-    for event in events_from_lines(lines, judge.report):
-        judge.add_event(event)
+    for event in events_from_lines(lines, checker.report):
+        checker.add_event(event)
 
-    assert clauses(judge.report) == ["ROL-3"]
+    assert spec_rules(checker.report) == ["ROL-3"]
 
 
 def test_a_snapshot_lets_a_log_begin_in_the_middle():
     snapshot = {"event": "snapshot", "node": "log", "index": 2, "state": {}}
 
-    assert clauses(log(snapshot, SEALED)) == ["RNG-19"]
+    assert spec_rules(log(snapshot, SEALED)) == ["RNG-19"]
 
 
 def test_an_acknowledged_record_above_the_sealed_end_fails_unless_harm_is_allowed():

@@ -16,7 +16,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines, with_hashes
@@ -41,10 +41,10 @@ from tests.observe.logs.test_judge_logs import (
     SEALED,
     adopted,
     append,
-    clauses,
     entry,
     fence,
     log,
+    spec_rules,
 )
 from tests.support.clusters.more_brokers import FAULTY_BROKERS
 
@@ -143,7 +143,7 @@ def test_acknowledged_records_are_followed_through_the_log(events, code, golden)
     ],
 )
 def test_a_failed_request_or_a_snapshot_hides_nothing(events, broken):
-    assert clauses(log(*events, kinds=KINDS)) == broken
+    assert spec_rules(log(*events, kinds=KINDS)) == broken
 
 
 def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass(golden):
@@ -162,11 +162,11 @@ def timed(events, **header):
 @pytest.mark.parametrize("events", [(adopted(2), SEALED), (SEALED, adopted(2))])
 def test_a_loss_is_announced_before_the_log_ends(events):
     heard = []
-    judge = EventLogJudge(LogReport(announce=lambda word, _: heard.append(word)))
+    checker = EventLogChecker(LogReport(announce=lambda word, _: heard.append(word)))
     text = text_of(timed([*OPENED, *events, SEALED | {"index": 4}]))
 
-    for event in events_from_lines(text.splitlines(), judge.report):
-        judge.add_event(event)
+    for event in events_from_lines(text.splitlines(), checker.report):
+        checker.add_event(event)
 
     assert heard == ["harm"]
 
@@ -213,7 +213,7 @@ def test_what_an_elixir_logger_writes_around_events_is_no_damage(form):
     lines = [{"until": None, "after": None, **each} for each in lines_of(correct())]
     text, report = b"".join(form % json.dumps(each).encode() for each in lines), LogReport()
 
-    judge_events(events_from_lines(text.splitlines(keepends=True), report), EventLogJudge(report))
+    judge_events(events_from_lines(text.splitlines(keepends=True), report), EventLogChecker(report))
 
     assert (report.exit(), report.events) == (Exit.OK, len(lines) - 2)
 
@@ -226,20 +226,20 @@ def test_records_without_content_are_compared_by_hash_and_size():
 
     assert judged(lines).exit() == Exit.OK
     record["hash"] += 1
-    assert judged(lines).impossible[0].law == "produce"
+    assert judged(lines).impossible[0].invariant == "produce"
 
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("name", "law"), [("N07", "refresh"), ("N11", "continuity"), ("N15", "produce")]
+    ("name", "invariant"), [("N07", "refresh"), ("N11", "continuity"), ("N15", "produce")]
 )
-def test_the_recommended_kinds_show_journals_counters_and_placements(name, law):
+def test_the_recommended_kinds_show_journals_counters_and_placements(name, invariant):
     (broker,) = (each for each in FAULTY_BROKERS if each.name == name)
     runs = (run_of(seed, broker, actions=20, frontends=1) for seed in range(50))
 
-    report = judged(event_log_lines(next(each for each in runs if each.departure), RECOMMENDED))
+    report = judged(event_log_lines(next(each for each in runs if each.mismatch), RECOMMENDED))
 
-    assert report.impossible[0].law == law
+    assert report.impossible[0].invariant == invariant
 
 
 def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
@@ -254,7 +254,7 @@ def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
 def test_a_wrong_length_is_a_violation_in_a_range_created_after_the_missing_commands():
     late = [each | {"index": each["index"] + 7} for each in (*OPENED, SEALED)]
 
-    assert clauses(log(*late, fence(8))) == ["ROL-3"]
+    assert spec_rules(log(*late, fence(8))) == ["ROL-3"]
 
 
 @pytest.mark.parametrize(("time", "broken"), [(1000, []), (700_000, ["ROL-3"])])
@@ -267,7 +267,7 @@ def test_a_wrong_length_is_a_violation_only_long_after_the_missing_commands(time
 
     report = log(OPENED[1], fence(2), SEALED, *(each | {"time": time} for each in later))
 
-    assert clauses(report) == broken
+    assert spec_rules(report) == broken
 
 
 @pytest.mark.slow

@@ -63,15 +63,15 @@ def test_no_event_of_a_cluster_with_one_repair_is_impossible(repair):
     assert judged(lines).impossible == judged(thinned(lines, RECOMMENDED)).impossible == []
 
 
-@pytest.mark.parametrize(("repairs", "clauses"), [([], ["ROL-2"]), (["write-back"], [])])
-def test_a_fenced_copy_may_grow_only_with_write_back(repairs, clauses):
+@pytest.mark.parametrize(("repairs", "rule_ids"), [([], ["ROL-2"]), (["write-back"], [])])
+def test_a_fenced_copy_may_grow_only_with_write_back(repairs, rule_ids):
     store = {"node": "b", "time": 1, "segment": [["t", 0], 0]}
     fence, copy = {"event": "fence", "reply": {"ok": [1, 9]}}, {"event": "copy", "end": 3}
     header = {"format": "malachi-events/1", "kinds": ["fence", "copy"], "repairs": repairs}
 
     report = judged([header, store | fence, store | copy, *[store | fence] * bool(repairs)])
 
-    assert [each.clause for each in report.impossible] == clauses
+    assert [each.clause for each in report.impossible] == rule_ids
 
 
 @pytest.mark.slow
@@ -86,7 +86,7 @@ def test_a_replacement_of_replicas_is_logged_with_the_set_that_it_expects():
 
     first["command"] = [*first["command"][:3], ["nobody"], first["command"][4]]
 
-    assert "commands" in {each.law for each in judged(lines).impossible}
+    assert "commands" in {each.invariant for each in judged(lines).impossible}
 
 
 @pytest.mark.slow
@@ -258,30 +258,30 @@ EDGE = [[0, 1, 0, ["b1"]]]
 def test_a_later_snapshot_has_what_a_repair_keeps(repair, commands, forgets, keeps):
     """`forgets` is a snapshot that violates the repair, and `keeps` one that does not."""
 
-    def clauses(repairs, last):
+    def spec_rules(repairs, last):
         report = judged(log_of(["command"], repairs, *entries(*commands), last))
         assert not report.flaws
         return [each.clause for each in report.impossible]
 
-    assert clauses(list(ALL), forgets) == [REPAIRS[repair].clause]
-    assert clauses([], forgets) == []
-    assert keeps is None or clauses(list(ALL), keeps) == []
+    assert spec_rules(list(ALL), forgets) == [REPAIRS[repair].clause]
+    assert spec_rules([], forgets) == []
+    assert keeps is None or spec_rules(list(ALL), keeps) == []
 
 
-@pytest.mark.parametrize(("commands", "clause"), [(EXPIRED, "REP-10"), (SEALED, "RNG-43")])
-def test_a_snapshot_of_the_same_index_is_blamed_on_keep_edge_only_for_an_edge(commands, clause):
+@pytest.mark.parametrize(("commands", "rule_id"), [(EXPIRED, "REP-10"), (SEALED, "RNG-43")])
+def test_a_snapshot_of_the_same_index_is_blamed_on_keep_edge_only_for_an_edge(commands, rule_id):
     log = log_of(["command"], list(ALL), *entries(*commands), snapshot(len(commands), []))
 
-    assert [each.clause for each in judged(log).impossible] == [clause]
+    assert [each.clause for each in judged(log).impossible] == [rule_id]
 
 
 @pytest.mark.parametrize(
-    ("lacking", "is_wrong", "clause"),
+    ("lacking", "is_wrong", "rule_id"),
     [({"keep-edge"}, False, "REP-10"), (set(ALL), False, "REP-10"), (set(), True, "RNG-20")],
     ids=["one repair", "all repairs", "another mistake"],
 )
-def test_a_recording_that_lacks_a_repair_is_reported_with_its_clause(
-    lacking, is_wrong, clause, tmp_path, capsys
+def test_a_recording_that_lacks_a_repair_is_reported_with_its_rule(
+    lacking, is_wrong, rule_id, tmp_path, capsys
 ):
     header = Preamble("expiry", "ours", Plane("raft"), repairs=frozenset(ALL) - lacking)
     caller = CaseCaller(header)
@@ -296,7 +296,7 @@ def test_a_recording_that_lacks_a_repair_is_reported_with_its_clause(
     code = run(["judge", saved(tmp_path / "r.jsonl", lines), "--repaired"])
 
     assert code == Exit.BROKEN
-    assert set(re.findall(r"[A-Z]{3}-\d+", capsys.readouterr().out)) == {clause}
+    assert set(re.findall(r"[A-Z]{3}-\d+", capsys.readouterr().out)) == {rule_id}
 
 
 @pytest.mark.parametrize(("index", "code"), [(5, Exit.BROKEN), (6, Exit.UNDETERMINED)])
@@ -315,7 +315,7 @@ def test_a_snapshot_without_positions_does_not_excuse_a_commit_that_goes_back():
     assert (exit_after(6), exit_after(2)) == (Exit.OK, Exit.UNDETERMINED)
 
 
-def test_a_reply_that_lacks_a_repair_is_reported_with_the_clause_of_the_repair():
+def test_a_reply_that_lacks_a_repair_is_reported_with_the_rule_of_the_repair():
     report = judged(log_of(["command"], list(ALL), *entries(CREATED, commit(5), commit(2))))
 
     assert [each.clause for each in report.impossible] == ["REP-12"]

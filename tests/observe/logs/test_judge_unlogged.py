@@ -61,7 +61,7 @@ def test_a_stamp_follows_from_the_calls_that_were_counted(calls, right, wrong):
         for each in (right, wrong)
     ]
 
-    assert [[each.law for each in one.impossible] for one in reports] == [[], ["continuity"]]
+    assert [[each.invariant for each in one.impossible] for one in reports] == [[], ["continuity"]]
 
 
 @pytest.mark.parametrize(("seals", "is_wrong"), [(1, True), (2, False)])
@@ -81,7 +81,7 @@ def test_views_of_one_index_are_compared_without_the_replicated_log():
     """The log has the recommended kinds, and `put_cache` does nothing at its frontend f1."""
     report = judged(stored("deaf")[0])
 
-    assert report.impossible[0].law == "views"
+    assert report.impossible[0].invariant == "views"
 
 
 @pytest.mark.slow

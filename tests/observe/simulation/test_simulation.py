@@ -36,7 +36,7 @@ from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TIMEOUT
 from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
 from malachi_model.checker.observe.simulation import simulator
 from malachi_model.checker.observe.simulation.campaign import (
-    SERVICE,
+    WORSE_SERVICE,
     Campaign,
     Damage,
     harm_beyond_reference,
@@ -79,10 +79,10 @@ def reported(capsys, *arguments):
     return code, report
 
 
-def hole_in(report, kind):
+def bug_in(report, kind):
     """Return the report's only protocol bug with this kind of harm."""
-    (hole,) = (each for each in report["holes"] if each["harm"]["kind"] == kind)
-    return hole
+    (bug,) = (each for each in report["holes"] if each["harm"]["kind"] == kind)
+    return bug
 
 
 def scripted(*lines, replicas=3):
@@ -196,7 +196,7 @@ def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
             [LocalMember(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",))
         )
         if any(campaign.damage is Damage.PROMISE for _ in campaign.play_seeds(first, 60)):
-            yield campaign.shrink(max(campaign.departures.values(), key=lambda each: each.damage))
+            yield campaign.shrink(max(campaign.mismatches.values(), key=lambda each: each.damage))
 
     found = (each for first in range(1, 600, 100) for each in shrunk(str(first)))
 
@@ -212,11 +212,11 @@ def test_harm_among_correct_frontends_is_a_protocol_bug_and_fails_only_with_stri
 
     code, report = reported(capsys, *given, "--out", tmp_path)
 
-    (hole,) = report["holes"]
+    (bug,) = report["holes"]
     assert (code, report["departures"]) == (Exit.OK, [])
-    assert hole["holes"]
+    assert bug["holes"]
     assert reported(capsys, *given, "--strict")[0] == Exit.BROKEN
-    assert run(["run", hole["case"]]) == Exit.BROKEN
+    assert run(["run", bug["case"]]) == Exit.BROKEN
 
 
 @pytest.mark.slow
@@ -236,9 +236,9 @@ def test_a_violation_without_harm_to_clients_is_reported_as_a_protocol_bug(capsy
 
     code, report = reported(capsys, *given, "--strict")
 
-    (hole,) = (e for e in report["holes"] if e["harm"]["kind"] == e["harm"]["invariant"])
+    (bug,) = (e for e in report["holes"] if e["harm"]["kind"] == e["harm"]["invariant"])
     assert (code, report["departures"]) == (Exit.BROKEN, [])
-    assert hole["story"]
+    assert bug["story"]
 
 
 HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
@@ -246,7 +246,7 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
 
 
 @pytest.mark.parametrize(
-    ("lines", "invariant", "finding", "hole"),
+    ("lines", "invariant", "finding", "bug"),
     [
         (
             "f2 splits r0; f1 commits r1 at 0.1 for g",
@@ -275,21 +275,21 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
             *("a_page_with_room_has_read_to_the_known_end", "F42", "stale-end"),
         ),
     ],
-    ids=["F78", "F79", "F14", "by the hole of its step", "F42"],
+    ids=["F78", "F79", "F14", "by the bug of its step", "F42"],
 )
-def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, finding, hole):
+def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, finding, bug):
     found = next(violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"]))
 
-    assert (found.invariant, hole in found.holes) == (invariant, True)
+    assert (found.invariant, bug in found.holes) == (invariant, True)
     assert "".join(re.findall(r"F\d+", found.text)) == finding
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "hole"), [(1009, "moved-head"), (1102, "unread-vnode")])
-def test_a_rare_violation_is_not_attributed_to_another_known_bug(seed, hole, capsys):
+@pytest.mark.parametrize(("seed", "bug"), [(1009, "moved-head"), (1102, "unread-vnode")])
+def test_a_rare_violation_is_not_attributed_to_another_known_bug(seed, bug, capsys):
     _, report = reported(capsys, "--seed", seed)
 
-    (found,) = (each for each in report["holes"] if hole in each["holes"])
+    (found,) = (each for each in report["holes"] if bug in each["holes"])
     assert (found["finding"] or "F67").startswith("F67")
 
 
@@ -324,7 +324,7 @@ def test_a_futile_retry_and_a_loss_in_one_run_are_both_reported(capsys):
     _, report = reported(capsys, "--seed", played.schedule.seed)
 
     assert {each["harm"]["kind"] for each in report["holes"]} == kinds
-    assert [*hole_in(report, "futile retry")["holes"]] == ["closed-head"]
+    assert [*bug_in(report, "futile retry")["holes"]] == ["closed-head"]
     assert report["runs_with_holes"] == 1
 
 
@@ -369,19 +369,20 @@ def test_shrinking_shows_its_progress(capsys, monkeypatch):
 def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chance():
     def is_by_chance(failure):
         return (
-            failure.damage is Damage.SERVICE and harm_beyond_reference(failure.run).kind != SERVICE
+            failure.damage is Damage.WORSE_SERVICE
+            and harm_beyond_reference(failure.run).kind != WORSE_SERVICE
         )
 
     members = [LocalMember(faulty_broker_named("D02")), LocalMember()]
     for seed in range(99):
         campaign = Campaign(members, Shape(2))
         list(campaign.play_seeds(str(seed), 1))
-        if found := next(filter(is_by_chance, campaign.departures.values()), None):
+        if found := next(filter(is_by_chance, campaign.mismatches.values()), None):
             break
 
     shrunk = campaign.shrink(found)
 
-    assert shrunk.harm.kind == SERVICE
+    assert shrunk.harm.kind == WORSE_SERVICE
     assert len(shrunk.run.schedule.actions) <= 10
 
 
@@ -413,7 +414,7 @@ def test_a_broker_that_fixes_known_bugs_has_no_mismatch():
     calls = {op: several[-1].operation.run for op, several in remedied_calls().items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
 
-    assert [each.departure for each in runs] == [None] * 3
+    assert [each.mismatch for each in runs] == [None] * 3
 
 
 class OwnHash:
@@ -450,7 +451,7 @@ def test_an_adapter_with_its_own_hash_runs_beside_the_reference():
 
     played = play(schedule_of(str(seed), Shape(actions=25)), [own, LocalMember(), own])
 
-    assert (played.departure, judged(event_log_lines(played)).impossible) == (None, [])
+    assert (played.mismatch, judged(event_log_lines(played)).impossible) == (None, [])
 
 
 def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys, golden):
@@ -473,11 +474,11 @@ def without_state(adapter):
 def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
     faulty, schedules = ONE_TOO_FAR, (schedule_of(str(n), Shape(1, 30)) for n in range(20))
     runs = (play(each, [without_state(faulty.adapter())]) for each in schedules)
-    schedule, departure = next((each.schedule, each.departure) for each in runs if each.departure)
+    schedule, mismatch = next((each.schedule, each.mismatch) for each in runs if each.mismatch)
 
-    assert play(schedule, [without_state(replace(faulty, calls={}).adapter())]).departure is None
-    assert departure.op != "adopt_offsets"
-    assert play(schedule, [LocalMember(faulty)]).departure.op == "adopt_offsets"
+    assert play(schedule, [without_state(replace(faulty, calls={}).adapter())]).mismatch is None
+    assert mismatch.op != "adopt_offsets"
+    assert play(schedule, [LocalMember(faulty)]).mismatch.op == "adopt_offsets"
 
 
 @pytest.mark.slow
@@ -489,7 +490,7 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
 
         played, twin = play(schedule, [member] * 3), play(schedule, [LocalMember()] * 3)
 
-        assert (played.departure, played.unjudged) == (None, set())
+        assert (played.mismatch, played.unjudged) == (None, set())
         assert list(client_history_lines(played)) == list(client_history_lines(twin))
 
 
@@ -547,10 +548,10 @@ def test_a_false_skip_of_a_stored_record_is_reported_as_a_loss(capsys):
 
     code, report = reported(capsys, "--seed", played.schedule.seed, "--faults=none", "--strict")
 
-    hole = hole_in(report, "lost")
-    assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], passed)
-    assert any(", skips " in line for line in hole["story"])
-    assert not any("delete_segment" in line for line in hole["story"])
+    bug = bug_in(report, "lost")
+    assert (code, report["departures"], bug["harm"]["invariant"]) == (Exit.BROKEN, [], passed)
+    assert any(", skips " in line for line in bug["story"])
+    assert not any("delete_segment" in line for line in bug["story"])
 
 
 @pytest.mark.slow
@@ -579,7 +580,7 @@ def test_steering_mutates_seeds_reproducibly_and_lists_the_rules_never_reached()
         event_log_lines(run_of(last.schedule.seed, actions=15))
     )
     assert "ROL-3" in campaign.coverage.clauses
-    assert "RNG-41" in campaign.coverage.missed_clauses
+    assert "RNG-41" in campaign.coverage.missed_spec_rules
     assert rolling.record_seal.__code__ is code
 
 

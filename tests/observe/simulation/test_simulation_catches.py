@@ -21,7 +21,7 @@ BROKERS = {
 def departs(broker, first, seeds):
     """Return whether one of so many steered seeds shows a mismatch of a broker."""
     campaign = Campaign([LocalMember(broker), LocalMember(broker), LocalMember()], Shape())
-    return any(campaign.departures for _ in campaign.play_seeds(first, seeds))
+    return any(campaign.mismatches for _ in campaign.play_seeds(first, seeds))
 
 
 @pytest.mark.slow_except("D10")

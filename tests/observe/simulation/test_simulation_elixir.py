@@ -72,9 +72,9 @@ def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
     report = judged(lines_of(path))
 
     assert not report.impossible, list(report.report_lines())
-    shares = {each.law: each for each in report.coverage()}
-    for law in (*RECOMMENDED, "continuity"):
-        assert shares[law].judged == shares[law].of > 0, shares[law]
+    shares = {each.invariant: each for each in report.coverage()}
+    for invariant in (*RECOMMENDED, "continuity"):
+        assert shares[invariant].judged == shares[invariant].of > 0, shares[invariant]
     # The adapter may be ended before its footer, and its runs reuse the same offsets.
     assert report.flaws.keys() <= {"open", "passed"}
     assert '"value"' not in path.read_text("utf-8")
@@ -85,7 +85,7 @@ def test_the_recorder_logs_the_options_that_placed_a_segment(played):
     placing = next(each for each in events if "options" in each)
     placing["options"]["brokers"] = ["elsewhere"]
 
-    assert judged([header, placing]).impossible[0].law == "produce"
+    assert judged([header, placing]).impossible[0].invariant == "produce"
 
 
 def test_the_recorder_counts_the_calls_that_it_does_not_log(played):

@@ -36,7 +36,7 @@ def test_a_read_that_was_left_out_counts_as_the_reply_without_its_records(
     assert known_failure_key(op, found, known) == (op, place if is_known else "effect")
 
 
-def test_an_error_that_is_not_allowed_is_reported_with_the_clause_that_names_it():
+def test_an_error_that_is_not_allowed_is_reported_with_the_rule_that_names_it():
     seen = LoggedCall("record_fence", {}, (), {"error": "no_such_segment"}, "raft")
 
     assert reply_mismatch(Ok(), seen).clause == "ROL-28"

@@ -13,9 +13,9 @@ from tests.support.clusters.unseen_brokers import FAULTY_BROKERS
 @pytest.mark.parametrize("faulty", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_some_seed_shows_a_mismatch_in_the_defective_call(faulty):
     members = [LocalMember(faulty), LocalMember(faulty), LocalMember()]
-    runs = (play(schedule_of(str(n), Shape()), members, until_departure=True) for n in range(150))
+    runs = (play(schedule_of(str(n), Shape()), members, until_mismatch=True) for n in range(150))
 
-    run = next(each for each in runs if each.departure)
+    run = next(each for each in runs if each.mismatch)
 
-    assert run.departure.op in faulty.calls
-    assert not isinstance(run.steps[run.departure.step].reply, Crashed)
+    assert run.mismatch.op in faulty.calls
+    assert not isinstance(run.steps[run.mismatch.step].reply, Crashed)

@@ -186,8 +186,8 @@ def test_the_traced_log_of_a_correct_node_is_complete_and_passes(
     golden("conform trace", second[1])
     text = path.read_text()
     report = judged(lines_in(text))
-    laws = (*RECOMMENDED, "continuity", "commands", "stores", "answers", "lengths")
-    assert report.exit(laws) == Exit.OK, "\n".join(report.report_lines())
+    invariants = (*RECOMMENDED, "continuity", "commands", "stores", "answers", "lengths")
+    assert report.exit(invariants) == Exit.OK, "\n".join(report.report_lines())
     events = Counter((each.get("event"), str(each.get("node"))) for each in lines_in(text))
     assert events["read_consume", f"{node.name}/Malachi.LogBroker"] == 6
     assert events["read_consume", f"{node.name}/readers"] == 6

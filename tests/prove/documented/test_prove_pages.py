@@ -79,7 +79,7 @@ REFUTED: Mapping[str, tuple[str, Mapping[str, int]]] = {
     "D74": ("a_page_keeps_within_its_budget", TWO),
     "D79": ("a_skip_counts_each_offset_that_is_gone_once", HOLE),
 }
-"""For each defect of pages the law that it breaks, and shapes in which it does."""
+"""For each defect of pages the invariant that it breaks, and shapes in which it does."""
 
 
 def stage_for(defect: str) -> Obligation:
@@ -99,13 +99,13 @@ def stage_for(defect: str) -> Obligation:
 @pytest.mark.parametrize("defect", sorted(REFUTED))
 def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
     """The page that is shown is really what the changed rule answers."""
-    stage, (law, picks) = stage_for(defect), REFUTED[defect]
+    stage, (invariant, picks) = stage_for(defect), REFUTED[defect]
 
-    found = refuted(stage, law, picks)
+    found = refuted(stage, invariant, picks)
 
-    taken = replay_refuted(stage, found, law)
+    taken = replay_refuted(stage, found, invariant)
     assert taken.label in {"a page", "a read", "a page of a history"}
-    said = counterexample_json(stage, found, law)
+    said = counterexample_json(stage, found, invariant)
     assert any(str(line).startswith("r0: ") for line in said["before"])
     assert any("answer" in str(line) for line in said["changes"])
 
@@ -121,12 +121,12 @@ def asking_too_far(
 @pytest.mark.slow
 def test_a_read_that_is_wrong_from_a_billion_on_is_refuted() -> None:
     stage = read_obligation(Rules(read=asking_too_far), 1)
-    law = "a_read_steps_over_no_stored_record"
+    invariant = "a_read_steps_over_no_stored_record"
 
-    found = refuted(stage, law, ONE)
+    found = refuted(stage, invariant, ONE)
 
     assert found.values["at"] >= 1_000_000_000
-    assert replay_refuted(stage, found, law).label == "a read"
+    assert replay_refuted(stage, found, invariant).label == "a read"
 
 
 def test_a_defect_of_pages_can_be_named_and_one_of_commits_cannot() -> None:
@@ -182,42 +182,42 @@ def page_with(*skips: tuple[int, int]) -> Passage:
 
 
 def test_each_missing_offset_must_be_in_exactly_one_skip() -> None:
-    law = reading.a_skip_counts_each_offset_that_is_gone_once
+    invariant = reading.a_skip_counts_each_offset_that_is_gone_once
 
-    assert law(page_with((2, 3)), 0, Offset(4), True)
-    assert not law(page_with((2, 3)), 0, Offset(5), True)
-    assert not law(page_with((2, 3), (4, 1)), 0, Offset(4), True)
-    assert not law(page_with((2, 3)), 0, Offset(4), False)
+    assert invariant(page_with((2, 3)), 0, Offset(4), True)
+    assert not invariant(page_with((2, 3)), 0, Offset(5), True)
+    assert not invariant(page_with((2, 3), (4, 1)), 0, Offset(4), True)
+    assert not invariant(page_with((2, 3)), 0, Offset(4), False)
 
 
 def test_a_page_in_order_goes_up_and_gives_nothing_twice() -> None:
-    law = reading.a_page_stands_in_order
+    invariant = reading.a_page_stands_in_order
 
-    assert law([(0, 0, 3), (0, 3, 1), (1, 0, 2)])
-    assert not law([(0, 0, 3), (0, 2, 1)])
-    assert not law([(1, 0, 2), (0, 5, 1)])
+    assert invariant([(0, 0, 3), (0, 3, 1), (1, 0, 2)])
+    assert not invariant([(0, 0, 3), (0, 2, 1)])
+    assert not invariant([(1, 0, 2), (0, 5, 1)])
 
 
 def test_a_history_page_whose_cursor_does_not_advance_is_caught() -> None:
-    law = reading.a_page_of_a_history_is_further_on
+    invariant = reading.a_page_of_a_history_is_further_on
     at = Cursor(0, Offset(4))
 
-    assert law(at, HistoryPage((), Cursor(1, Offset(0))))
-    assert law(at, HistoryPage((), DONE))
-    assert not law(at, HistoryPage((), at))
-    assert not law(DONE, HistoryPage((), at))
+    assert invariant(at, HistoryPage((), Cursor(1, Offset(0))))
+    assert invariant(at, HistoryPage((), DONE))
+    assert not invariant(at, HistoryPage((), at))
+    assert not invariant(DONE, HistoryPage((), at))
 
 
 def test_a_read_that_steps_over_a_record_is_caught() -> None:
-    law = reading.a_read_steps_over_no_stored_record
+    invariant = reading.a_read_steps_over_no_stored_record
     record = Record(None, b"v", offset=Offset(3))
     stored = Passed(0, record, is_stored=True, is_in_slice=True, is_known=True)
 
-    assert law(Offset(1), Offset(4), [record], stored)
-    assert law(Offset(-1), None, [], stored)
-    assert not law(Offset(1), Offset(5), [], stored)
-    assert not law(Offset(1), Offset(5), [record, record], stored)
-    assert not law(Offset(1), None, [], stored)
+    assert invariant(Offset(1), Offset(4), [record], stored)
+    assert invariant(Offset(-1), None, [], stored)
+    assert not invariant(Offset(1), Offset(5), [], stored)
+    assert not invariant(Offset(1), Offset(5), [record, record], stored)
+    assert not invariant(Offset(1), None, [], stored)
 
 
 def test_a_budget_below_one_is_refused() -> None:

@@ -140,16 +140,16 @@ def test_a_defect_in_one_loop_iteration_is_refuted_with_a_replayable_counterexam
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """[RDG-14, RDG-22] With the page so far, the sources and the answer on plain integers."""
-    change, place, law, picks = CHANGES[name]
+    change, place, invariant, picks = CHANGES[name]
     function = name.partition(" ")[0]
     own: Callable[..., Walk] = getattr(machine, function)
     monkeypatch.setattr(machine, function, lambda *given: change(given[place], own(*given)))
     stage = iteration_obligation(1, is_child=True)
 
-    found = refuted(stage, law, picks)
+    found = refuted(stage, invariant, picks)
 
-    assert replay_refuted(stage, found, law).label == "a turn of a page"
-    said: Any = counterexample_json(stage, found, law)
+    assert replay_refuted(stage, found, invariant).label == "a turn of a page"
+    said: Any = counterexample_json(stage, found, invariant)
     assert {line.partition(":")[0] for line in said["before"]} >= {"r0", "r1", "page", "asked"}
     assert any("answer" in line for line in said["changes"])
     if "skips" in name:
@@ -171,17 +171,17 @@ def page_with(cursor: Cursor, *skips: Skip) -> Passage:
 
 
 def test_a_page_that_goes_back_is_caught() -> None:
-    law = reading.a_page_never_goes_back
+    invariant = reading.a_page_never_goes_back
 
-    assert law(page_with(Cursor(0, Offset(4))))
-    assert law(page_with(Cursor(1, Offset(0))))
-    assert not law(page_with(Cursor(0, Offset(3))))
+    assert invariant(page_with(Cursor(0, Offset(4))))
+    assert invariant(page_with(Cursor(1, Offset(0))))
+    assert not invariant(page_with(Cursor(0, Offset(3))))
 
 
 def test_an_unknown_skip_in_the_source_of_the_cursor_is_caught() -> None:
-    law = reading.a_skip_of_unknown_length_ends_its_source
+    invariant = reading.a_skip_of_unknown_length_ends_its_source
     skip = Skip(CHILD, RANGE, Offset(4), None, Origin.CURSOR, SourceOf.ANCESTOR)
 
-    assert law(page_with(Cursor(1, Offset(0)), skip))
-    assert not law(page_with(Cursor(0, Offset(9)), skip))
-    assert law(page_with(Cursor(0, Offset(9)), replace(skip, offsets=Count(5))))
+    assert invariant(page_with(Cursor(1, Offset(0)), skip))
+    assert not invariant(page_with(Cursor(0, Offset(9)), skip))
+    assert invariant(page_with(Cursor(0, Offset(9)), replace(skip, offsets=Count(5))))

@@ -14,10 +14,10 @@ from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_authoritative_report
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.counterexamples.findings import as_remedy
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
 from malachi_model.checker.prove.documented.proving import (
-    LISTING_LAWS,
+    LISTING_INVARIANTS,
     Obligation,
     holds_in_state,
     model_for,
@@ -101,7 +101,9 @@ RESTING: Mapping[str, tuple[str, str, int]] = {
         2,
     ),
 }
-"""For each law that can be left out: a step, a law that it breaks then, and how many segments."""
+"""For each invariant that can be left out: a step, an invariant that it breaks then,
+and how many segments.
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -131,24 +133,24 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
     return code, report
 
 
-def test_a_step_is_known_for_each_law_that_can_be_left_out() -> None:
-    assert set(RESTING) == {law.__name__ for law in TAKEN_OUT}
+def test_a_step_is_known_for_each_invariant_that_can_be_left_out() -> None:
+    assert set(RESTING) == {invariant.__name__ for invariant in TAKEN_OUT}
 
 
 @pytest.mark.slow_except(every=5)
 @pytest.mark.long_except(every=5)
-@pytest.mark.parametrize("law", RESTING)
+@pytest.mark.parametrize("invariant", RESTING)
 def test_omitting_a_supporting_invariant_refutes_its_dependent_and_is_named_as_the_cause(
-    law: str,
+    invariant: str,
 ) -> None:
-    """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very law excludes."""
-    step, other, segments = RESTING[law]
+    """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very invariant excludes."""
+    step, other, segments = RESTING[invariant]
 
-    result: Any = run_task(step, ProofSetup(segments, without=frozenset({law})))
+    result: Any = run_task(step, ProofSetup(segments, without=frozenset({invariant})))
 
     told = {each["law"]: each["refuted"] for each in result["laws"] if each["refuted"]}
-    assert law not in {each["law"] for each in result["laws"]}
-    assert law in told[other]["excluded_by"]
+    assert invariant not in {each["law"] for each in result["laws"]}
+    assert invariant in told[other]["excluded_by"]
     assert told[other]["before"] != told[other]["after"] or not told[other]["changes"]
 
 
@@ -219,37 +221,39 @@ def test_a_reachable_refuted_step_is_reported_with_a_run(
     golden,
 ) -> None:
     """[ROL-6] The rules of D09, without its name: the search finds the run by itself."""
-    law = "a_recorded_seal_sets_the_counter_to_the_edge"
+    invariant = "a_recorded_seal_sets_the_counter_to_the_edge"
     rules = rules_of("D09")
-    result: Any = run_task("f1/s0 is recorded", ProofSetup(1, laws=frozenset({law})), rules)
+    result: Any = run_task(
+        "f1/s0 is recorded", ProofSetup(1, invariants=frozenset({invariant})), rules
+    )
 
     outcome = ProofOutcome([result])
-    outcome.reach = search_violating_runs(rules, {law}, 1)
+    outcome.reach = search_violating_runs(rules, {invariant}, 1)
     print_authoritative_report(outcome, ProofSetup(1), is_long=True)
     out = capsys.readouterr().out
 
     assert [step for step, _ in outcome.refuted] == ["f1/s0 is recorded"]
-    golden("prove", out, law, "4 steps", "1. f1 opens s0")
-    assert len(outcome.reach.traces[law].moves) == 4
+    golden("prove", out, invariant, "4 steps", "1. f1 opens s0")
+    assert len(outcome.reach.traces[invariant].moves) == 4
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["False", "seen.next_offset < 1_000_000"])
-def test_a_law_that_is_made_false_is_refuted_by_the_command(
+def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
     change: str,
     only: Callable[..., None],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """[ROL-44] Always, or on large numbers only: those no run of a small world comes to."""
-    # The processes that prove import the law themselves, so it is changed where they start.
+    """[ROL-44] Always, or on large numbers only: those no run of a small scope comes to."""
+    # The processes that prove import the invariant themselves, so it is changed where they start.
     lines = [
         "from malachi_model.checker.prove import claims",
         "from malachi_model.spec.laws import supporting",
         "def changed(seen, listing):",
         f"    '''[ROL-44] It is not.'''\n    return {change}",
         "changed.__name__ = 'nobody_counts_before_the_first_segment'",
-        "claims.FRONT_LAWS = (changed,)",
+        "claims.FRONT_INVARIANTS = (changed,)",
         "from malachi_model.checker.prove.proof_run import main; main()",
     ]
     program = "\n".join(lines)
@@ -265,7 +269,9 @@ def test_a_law_that_is_made_false_is_refuted_by_the_command(
 
     assert code == Exit.BROKEN
     assert report["verdict"] == "refuted"
-    values = [law["refuted"]["values"] for step in report["steps"] for law in step["laws"]]
+    values = [
+        invariant["refuted"]["values"] for step in report["steps"] for invariant in step["laws"]
+    ]
     assert change == "False" or max(values[0].values()) >= 1_000_000
 
 
@@ -301,28 +307,33 @@ def adopt_below_a_million(
 
 @pytest.mark.slow
 def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
-    """[PRD-23] No run of small batches breaks the law; a batch of a million records does."""
-    law = "an_answer_only_raises_the_counter"
+    """[PRD-23] No run of small batches breaks the invariant; a batch of a million records does."""
+    invariant = "an_answer_only_raises_the_counter"
 
     found = search_violating_runs(
-        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}), {law}, 1, 200
+        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}),
+        {invariant},
+        1,
+        200,
     )
 
-    assert found.traces[law].moves[-1].label.endswith("stored at 1 to 1000000")
-    assert sum(found.numbers[law][f"{name}.1.records"] for name in ("f1", "f2")) > 1_000_000
-    assert "faults" in dict(found.worlds)
+    assert found.traces[invariant].moves[-1].label.endswith("stored at 1 to 1000000")
+    assert sum(found.numbers[invariant][f"{name}.1.records"] for name in ("f1", "f2")) > 1_000_000
+    assert "faults" in dict(found.scopes)
 
 
 @pytest.mark.slow
-def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
-    """As far as a small world goes, with every law judged in each of its states."""
-    bounds = World(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
+def test_no_run_of_the_reference_breaks_an_invariant_that_is_proved() -> None:
+    """As far as a small scope goes, with every invariant judged in each of its states."""
+    bounds = ScopeSettings(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
 
     model = model_checking_only("small", bounds, REFERENCE, invariant_names())
     report = search(model, max_states=700, options=Options(engine="plain"))
 
     assert report.trace is None
-    judging = {law.name for law in model.laws} | {law.name for law in model.step_laws}
+    judging = {invariant.name for invariant in model.laws} | {
+        invariant.name for invariant in model.step_laws
+    }
     assert judging == set(invariant_names())
 
 
@@ -331,17 +342,17 @@ def test_the_initial_state_violates_no_invariant_of_the_proof() -> None:
 
     assert violated_invariants(parts) == ()
     assert violated_invariants({"f1": parts["f1"]}) == ()
-    assert all(holds_in_state(law.__name__, parts) for law in LISTING_LAWS)
+    assert all(holds_in_state(invariant.__name__, parts) for invariant in LISTING_INVARIANTS)
 
 
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("defect", ["D02", "D03", "D12"])
 def test_a_violating_run_is_found_for_a_defect_without_knowing_its_scope(defect: str) -> None:
-    law = "a_sealed_length_is_what_closing_answered"
+    invariant = "a_sealed_length_is_what_closing_answered"
 
-    found = search_violating_runs(rules_of(defect), {law, REFUTED[defect].law}, 2, 1000)
+    found = search_violating_runs(rules_of(defect), {invariant, REFUTED[defect].invariant}, 2, 1000)
 
-    assert found.traces[REFUTED[defect].law].moves
+    assert found.traces[REFUTED[defect].invariant].moves
 
 
 @pytest.mark.slow
@@ -355,7 +366,9 @@ def test_another_solver_gives_the_same_answers_to_what_is_exported(
     found = sorted((tmp_path / "scripts").glob("*/*.smt2"))
 
     assert code == Exit.UNDETERMINED  # three steps leave most invariants unjudged
-    assert {law["verdict"] for step in report["steps"] for law in step["laws"]} == {"proved"}
+    assert {invariant["verdict"] for step in report["steps"] for invariant in step["laws"]} == {
+        "proved"
+    }
     assert {path.parent.name for path in found} == {"f1-recovers", "overlap", "f1-s0-is-recorded"}
     answers = [path.stem.partition("-")[2] for path in found]
     assert set(answers) == {"sat", "unsat"}

@@ -10,7 +10,7 @@ from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, wi
 from malachi_model.checker.model.malachi.counterexamples.findings import as_remedy
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.invariants.known_findings import RECOGNISERS
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named
@@ -50,7 +50,7 @@ NUMERIC = (
     *("D93", "D99", "D116", "D119", "D136"),
 )
 """Defects of counters, lengths, places and the ends of copies."""
-ONE_SEGMENT = World(batches=((1,), (1,)), segments=1, roll_at=0)
+ONE_SEGMENT = ScopeSettings(batches=((1,), (1,)), segments=1, roll_at=0)
 
 
 def adopt_below_a_million(
@@ -80,7 +80,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
     small = search(replace(model, goals=(), limits=()))
     found = search_all_integers(model)
 
-    assert [law.name for law in small.laws if law.verdict == "broken"] == []
+    assert [invariant.name for invariant in small.laws if invariant.verdict == "broken"] == []
     assert found.report.trace is not None
     assert found.report.trace.law.name == "an_answer_only_raises_the_counter"
     records = found.numbers["f1.1.records"] + found.numbers["f2.1.records"]
@@ -90,7 +90,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
 
 def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None:
     """[ROL-1] A second fence answers the bytes of the log, however many these are."""
-    bounds = World(batches=((1,), ()), segments=1, roll_at=0, sweepers=("f1", "f2"))
+    bounds = ScopeSettings(batches=((1,), ()), segments=1, roll_at=0, sweepers=("f1", "f2"))
     model = build_model("bytes", bounds, Rules(fence=fence_with_short_bytes))
 
     found = search_all_integers(model)
@@ -103,7 +103,7 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
 @pytest.mark.slow_except(every=12)
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("name", NUMERIC)
-def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) -> None:
+def test_a_numeric_defect_is_caught_by_the_same_invariant_in_as_many_steps(name: str) -> None:
     """Any number of records includes the one of the explicit search."""
     defect = next(each for each in DEFECTS if each.name == name)
 
@@ -143,14 +143,14 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
 @pytest.mark.parametrize(
     ("bounds", "numbers"),
     [
-        (World(batches=((1,), (1,)), segments=2), (1, 55, 2, 111, 60)),
-        (World(batches=((1,), (1,)), segments=2), (7, 400, 7, 401, 1000)),
-        (World(batches=((1,), (1,)), segments=2), (3, 200, 1, 56, 200)),
-        (World(batches=((1, 1), ()), segments=2), (2, 110, 5, 300, 300)),
+        (ScopeSettings(batches=((1,), (1,)), segments=2), (1, 55, 2, 111, 60)),
+        (ScopeSettings(batches=((1,), (1,)), segments=2), (7, 400, 7, 401, 1000)),
+        (ScopeSettings(batches=((1,), (1,)), segments=2), (3, 200, 1, 56, 200)),
+        (ScopeSettings(batches=((1, 1), ()), segments=2), (2, 110, 5, 300, 300)),
     ],
 )
 def test_symbolic_and_concrete_searches_reach_the_same_states(
-    bounds: World, numbers: tuple[int, ...]
+    bounds: ScopeSettings, numbers: tuple[int, ...]
 ) -> None:
     """For any integers the two searches come to the very same states, none more and none less."""
     model = build_model("alike", bounds)
@@ -168,7 +168,7 @@ WORDS = ("records", "bytes")
 
 def restarting() -> Model:
     """A model in which a frontend restarts while its batch is in flight."""
-    shared = World(batches=((), (1,)), segments=1, roll_at=0, refreshes=(0, 1), faults=0)
+    shared = ScopeSettings(batches=((), (1,)), segments=1, roll_at=0, refreshes=(0, 1), faults=0)
     return build_model("alike", replace(shared, restarts={"f2": 1}))
 
 
@@ -195,7 +195,7 @@ def test_symbolic_and_concrete_searches_agree_with_restarts_and_replicas(
 
 
 def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
-    """[HEA-18] No world does, as segments end where batches do; what did would be no answer."""
+    """[HEA-18] No scope does, as segments end where batches do; what did would be no answer."""
     with symbolic_batches():
         log = store.append_past_latch(Log(Offset(0)), counted_records("f1.1", 5, 500))
 
@@ -208,9 +208,11 @@ def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
 @pytest.mark.slow
 def test_a_covered_state_is_dropped_and_counted() -> None:
     """Two batches of one frontend differ in whether the first has filled the segment."""
-    result = search_all_integers(build_model("covered", World(batches=((1, 1), ()), segments=2)))
+    result = search_all_integers(
+        build_model("covered", ScopeSettings(batches=((1, 1), ()), segments=2))
+    )
 
-    assert {law.verdict for law in result.report.laws} == {"holds"}
+    assert {invariant.verdict for invariant in result.report.laws} == {"holds"}
     assert result.covered > 0
     assert result.shapes < result.report.states
     assert result.regions > 1
@@ -229,7 +231,7 @@ def test_a_search_says_what_bounds_are_left(golden) -> None:
 
 @pytest.mark.slow
 def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
-    model = build_model("stopped", World(segments=2))
+    model = build_model("stopped", ScopeSettings(segments=2))
 
     many = search_all_integers(model, Limits(max_states=300)).report
     large = search_all_integers(model, memory=1 << 20).report

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.prove.engine.paths import ReplayedDraw
-from testbed.scenes.scene_cases import departure, difference, explored, with_quotients
+from testbed.scenes.scene_cases import difference, explored, mismatch, with_quotients
 from testbed.scenes.scenes import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
 from tests.spec.test_spec_rules import FUNCTIONS, NEIGHBOURS
 from tests.support.searches.path_coverage import overlapping, uncovered
@@ -50,7 +50,7 @@ def test_the_symbolic_paths_of_a_function_cover_all_integers_without_overlap(sce
     assert overlapping((*largest, largest[-1])) == (len(largest) - 1, len(largest))
     assert [met for _ in range(INPUTS) if (met := difference(scene, found, source))] == []
     edges = boundaries()[scene.name]
-    assert [met for case in edges if (met := departure(scene, found, case))] == []
+    assert [met for case in edges if (met := mismatch(scene, found, case))] == []
     assert {path.condition for paths in found.values() for path in paths} == {
         path.condition
         for case in edges

@@ -12,7 +12,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs import prove as command
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.invariants import abstract_log
@@ -60,8 +60,8 @@ def result_of(step):
 
 def refuted_in(step, rules=REPAIRED, segments=1, replicas=3):
     """The invariants that the proof of one step refutes. It stops at the first refutation."""
-    laws = prove_step(step, rules, segments, replicas=replicas, stops_at_first=True)["laws"]
-    return {each["law"] for each in laws if each["verdict"] == "refuted"}
+    invariants = prove_step(step, rules, segments, replicas=replicas, stops_at_first=True)["laws"]
+    return {each["law"] for each in invariants if each["verdict"] == "refuted"}
 
 
 @pytest.fixture
@@ -209,9 +209,9 @@ def test_a_defect_that_needs_a_long_listing_is_refuted(step, segments, function,
 )
 def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
     with seeded({"function": "repairs.confirmed_end", "old": "copy.latch.end", "new": end}):
-        (law,) = prove_step("a replica tells its end", REPAIRED, 1)["laws"]
+        (invariant,) = prove_step("a replica tells its end", REPAIRED, 1)["laws"]
 
-    assert law["verdict"] == verdict
+    assert invariant["verdict"] == verdict
 
 
 @pytest.mark.slow
@@ -228,9 +228,11 @@ def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
 def test_the_upper_layer_is_refuted_with_a_weaker_step(monkeypatch, name, change, step, broken):
     monkeypatch.setattr(abstract_log, name, change)
 
-    laws = prove_step(f"{step} in the abstract log", REPAIRED, 1)["laws"]
+    invariants = prove_step(f"{step} in the abstract log", REPAIRED, 1)["laws"]
 
-    assert next(each["verdict"] for each in laws if each["law"].startswith(broken)) == "refuted"
+    assert (
+        next(each["verdict"] for each in invariants if each["law"].startswith(broken)) == "refuted"
+    )
 
 
 def test_a_step_that_is_never_possible_is_not_proved(monkeypatch):
@@ -264,7 +266,7 @@ def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("function", "step", "law"),
+    ("function", "step", "invariant"),
     [
         (
             "store.append_with_quorum",
@@ -279,11 +281,15 @@ def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
         ),
     ],
 )
-def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(function, step, law):
+def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(
+    function, step, invariant
+):
     stage = obligations(REFERENCE, 1)[step]
 
     with seeded(BY_FUNCTION[function]):
-        shown = counterexample_json(stage, prove_obligation(step, stage).laws[law].refuted, law)
+        shown = counterexample_json(
+            stage, prove_obligation(step, stage).invariants[invariant].refuted, invariant
+        )
 
     assert max(shown["values"].values()) >= 10**9 // 4
     assert shown["before"]
@@ -292,11 +298,11 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
 @pytest.mark.slow_except(every=4)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("repair", NEEDED)
-def test_without_a_needed_repair_the_proof_fails_at_its_hole(repair):
+def test_without_a_needed_repair_the_proof_fails_at_its_bug(repair):
     need = NEEDED[repair]
 
     assert refuted_in(need.steps[0], rules_with(REPAIRS.keys() - {repair}))
-    assert repair in next(each.repairs for each in CAUSES if each.name == need.hole)
+    assert repair in next(each.repairs for each in PROTOCOL_BUGS if each.name == need.protocol_bug)
     assert {*need.steps} <= STEPS.keys()
 
 
@@ -307,7 +313,7 @@ def test_a_head_that_follows_its_sealed_segment_is_refuted():
 
 
 @pytest.mark.slow
-def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, golden):
+def test_the_documented_protocol_fails_at_the_known_bugs(monkeypatch, capsys, golden):
     steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
     monkeypatch.setattr(obligation_runs, "STEPS", steps)
     arguments = ["prove", "--mode", "raft", "--segments", "1", "--jobs", "1"]
@@ -316,7 +322,7 @@ def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, g
 
     out, err = capsys.readouterr()
     golden("prove", out.splitlines()[0])
-    assert all(f"KNOWN BUG {need.hole} (F" in out for need in NEEDED.values())
+    assert all(f"KNOWN BUG {need.protocol_bug} (F" in out for need in NEEDED.values())
     assert "REFUTED" not in out
     assert "steps to prove" in err
     assert "not cached" not in err

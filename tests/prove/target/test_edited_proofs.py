@@ -85,7 +85,7 @@ def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_rev
     (step,) = (it for it in json.loads(done.stdout)["steps"] if it["step"] == "a vnode gets Expire")
     assert step["laws"]
     assert not step["unknown"]
-    assert not any(law["refuted"] for law in step["laws"])
+    assert not any(invariant["refuted"] for invariant in step["laws"])
 
 
 def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):

@@ -44,12 +44,12 @@ EDITS = {
 
 
 @pytest.mark.parametrize("dimension", DIMENSIONS, ids=lambda each: each.play.__name__)
-def test_the_reference_stores_and_serves_in_each_kind_of_run_without_a_breach(dimension):
+def test_the_reference_stores_and_serves_in_each_kind_of_run_without_a_violation(dimension):
     played = Run(Roles(), float("inf"))
     dimension.play(played, 7)
 
-    results = [call.result for call in played.judge.calls.values()]
-    assert played.breach is None
+    results = [call.result for call in played.checker.calls.values()]
+    assert played.violation is None
     assert isinstance(results[-1], Placement)
     assert all(each.records for each in results if isinstance(each, Page))
 
@@ -72,19 +72,19 @@ def test_a_capped_quorum_is_refuted_with_twice_as_many_replicas(monkeypatch):
     monkeypatch.setattr(Segment, "majority", property(majority))
     monkeypatch.setattr(large_runs, "large_constants", lambda: {("Segment.majority", 7)})
 
-    (law,) = refute_by_runs()["laws"]
-    assert law["refuted"]["label"].startswith("a run with 16 replicas:")
+    (invariant,) = refute_by_runs()["laws"]
+    assert invariant["refuted"]["label"].startswith("a run with 16 replicas:")
 
 
 def test_a_constant_may_be_a_number_of_bits():
     with edited("topics", "log.edge, ", "log.edge - (log.edge >> 31), "):
-        (law,) = refute_by_runs()["laws"]
+        (invariant,) = refute_by_runs()["laws"]
 
-    assert f"from {2**31 + 2:,} on" in law["refuted"]["label"]
+    assert f"from {2**31 + 2:,} on" in invariant["refuted"]["label"]
 
 
 @pytest.mark.parametrize("line", ["assert len(new.records) < 1000", "new.records[1000]"])
-def test_runs_without_a_breach_decide_nothing_even_if_a_role_crashes(line, monkeypatch):
+def test_runs_without_a_violation_decide_nothing_even_if_a_role_crashes(line, monkeypatch):
     monkeypatch.setattr(large_runs, "DIMENSIONS", DIMENSIONS[:3])
     with edited("store", NEW, f"{NEW}    {line}\n"):
         result = refute_by_runs()

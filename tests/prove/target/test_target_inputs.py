@@ -130,8 +130,8 @@ def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
     with edited("vnode", "if pair[0] != sender", "if sender not in vnode.handovers"):
         proof, sample = prove_obligation(name), prove_obligation(name, sampler=sampler)
 
-    assert {law["verdict"] for law in proof["laws"]} == {"proved"}
-    refuted = [law["law"] for law in sample["laws"] if law["refuted"]]
+    assert {invariant["verdict"] for invariant in proof["laws"]} == {"proved"}
+    refuted = [invariant["law"] for invariant in sample["laws"] if invariant["refuted"]]
     assert refuted == ["a_handover_stays_until_it_is_confirmed"]
     assert not sample["taken"]
 
@@ -143,7 +143,7 @@ def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
     result = prove_obligation(name, sampler=Sampler(150))
 
     assert result["unknown"] is None
-    assert {law["verdict"] for law in result["laws"]} == {"proved"}
+    assert {invariant["verdict"] for invariant in result["laws"]} == {"proved"}
 
 
 def test_a_copy_of_a_refusal_does_not_take_the_place_of_the_imported_one():
@@ -211,15 +211,15 @@ def test_the_roles_have_no_say_in_what_was_requested(edit, obligation, condition
     with edited(*edit):
         result = prove_obligation(obligation)
 
-    assert [law["law"] for law in result["laws"] if law["refuted"]] == [condition]
+    assert [invariant["law"] for invariant in result["laws"] if invariant["refuted"]] == [condition]
 
 
 @pytest.mark.slow
 def test_a_quorum_that_is_right_only_for_three_replicas_is_refuted():
     with edited("closing", ">= closing.segment.majority", ">= 2"):
-        (law,) = prove_obligation("a majority is fenced")["laws"]
+        (invariant,) = prove_obligation("a majority is fenced")["laws"]
 
-    assert "b1 b2 b3 b4" in law["refuted"]["before"][0]
+    assert "b1 b2 b3 b4" in invariant["refuted"]["before"][0]
 
 
 @pytest.mark.slow

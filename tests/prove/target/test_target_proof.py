@@ -30,7 +30,7 @@ PROVE = ["prove", "--protocol", "target", "--jobs", "1"]
 
 def refuted_by(result):
     """The entries of the refuted invariants in the result of an obligation."""
-    return [law for law in result["laws"] if law["verdict"] == "refuted"]
+    return [invariant for invariant in result["laws"] if invariant["verdict"] == "refuted"]
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
     assert (code, report["verdict"]) == (Exit.OK, "proved")
     assert [each["step"] for each in report["steps"]] == list(obligations())
     of_roles = [each for each in report["steps"] if each["step"] not in lemmas.LEMMAS]
-    shown = {law["law"] for each in of_roles for law in each["laws"]}
+    shown = {invariant["law"] for each in of_roles for invariant in each["laws"]}
     assert {guarantee_of(kind).name for kind in GUARANTEES} <= shown
     for name, calls in last_proof.LastProof().calls.items():
         assert {each for each in calls if each.startswith("target.")} <= recorded[name], name
@@ -93,8 +93,8 @@ def test_an_edit_that_breaks_the_theorem_is_refuted(name, is_large):
 @pytest.mark.slow
 def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_screen(capsys):
     with seeded("a-blank-store-votes", is_large=True):
-        (law,) = refuted_by(prove_obligation("a store gets Fence"))
-    command.print_counterexample(law)
+        (invariant,) = refuted_by(prove_obligation("a store gets Fence"))
+    command.print_counterexample(invariant)
     shown = capsys.readouterr().out
 
     assert shown.startswith("REFUTED where a store gets Fence: Fenced guarantees:")
@@ -106,10 +106,10 @@ def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_scre
 @pytest.mark.slow
 def test_a_counterexample_explains_disks_that_its_message_does_not_name(capsys):
     with edited("store", "if copy.status is not Status.OPEN:", "if False:"):
-        law, *_ = refuted_by(prove_obligation("a store gets Replicate"))
-    command.print_counterexample(law)
+        invariant, *_ = refuted_by(prove_obligation("a store gets Replicate"))
+    command.print_counterexample(invariant)
 
-    event, *rest = law["refuted"]["before"]
+    event, *rest = invariant["refuted"]["before"]
     truth = next(line for line in rest if line.startswith("in truth"))
     named = re.search("<head \\S+ on (.*) from", event)[1]
     listed = " ".join(re.findall(r"(b\d'*) is ", truth))
@@ -137,7 +137,7 @@ def test_a_step_whose_time_is_used_up_is_not_proved():
     result = prove_obligation("a store gets Append", timeout=0.001)
 
     assert result["unknown"] is not None
-    assert all(law["verdict"] == "unknown" for law in result["laws"])
+    assert all(invariant["verdict"] == "unknown" for invariant in result["laws"])
 
 
 @pytest.mark.slow

@@ -1,11 +1,11 @@
-"""The situation of each known hole of the documented protocol, played on the target protocol.
+"""The situation of each known bug of the documented protocol, played on the target protocol.
 
-The stage judges every step. After each situation, the test demands service too.
+The stage judges every step. After each situation, the test demands liveness too.
 """
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_holes
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs
 from malachi_model.checker.model.target.simulator.actions import Deliver, Restart, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
@@ -30,7 +30,7 @@ NEW_ROOT = RangeId("t", 1)
 
 
 def situation(**settings):
-    """Register a function as the situation of the hole that has its name."""
+    """Register a function as the situation of the bug that has its name."""
 
     def register(play):
         SITUATIONS[play.__name__.replace("_", "-")] = play, settings
@@ -39,8 +39,8 @@ def situation(**settings):
     return register
 
 
-def test_every_known_hole_has_a_situation():
-    assert set(SITUATIONS) == {hole.name for hole in open_holes(frozenset())}
+def test_every_known_bug_has_a_situation():
+    assert set(SITUATIONS) == {bug.name for bug in open_bugs(frozenset())}
 
 
 @situation(brokers=5)
@@ -264,7 +264,7 @@ def late_move(stage):
 
 @situation(brokers=2, replicas=2)
 def no_majority(stage):
-    """Two replicas promise no service with one down. They lose nothing, and go on afterwards."""
+    """Two replicas promise no liveness with one down. They lose nothing, and go on afterwards."""
     stage.produce("a")
     primary = stage.brokers()[0]
     stage.do(Stop(primary))
@@ -363,9 +363,9 @@ def records_on_disks(stage):
     return sum(len(copy.span.records) for store in stores for copy in store.copies.values())
 
 
-@pytest.mark.parametrize("hole", SITUATIONS)
-def test_the_target_survives_the_scenario_of_each_known_bug_of_malachi(hole):
-    play, settings = SITUATIONS[hole]
+@pytest.mark.parametrize("bug", SITUATIONS)
+def test_the_target_survives_the_scenario_of_each_known_bug_of_malachi(bug):
+    play, settings = SITUATIONS[bug]
     stage = Stage(**settings)
 
     play(stage)

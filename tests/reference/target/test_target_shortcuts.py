@@ -1,6 +1,6 @@
 """Runs in which the repaired protocol does harm once the shortcuts of its model are gone.
 
-The target protocol survives each. The stage judges every step, and `serve` demands service.
+The target protocol survives each. The stage judges every step, and `serve` demands liveness.
 """
 
 import pytest
@@ -28,7 +28,7 @@ from tests.support.target.target_stage import ROOT, Stage, batch, either, kind
 
 @pytest.fixture
 def stage():
-    """Three brokers and three replicas. After the test, service is demanded."""
+    """Three brokers and three replicas. After the test, liveness is required."""
     made = Stage()
     yield made
     made.serve()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES, source_of
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, source_of
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.report.malachi.bugs.bug_tests import server_test
@@ -97,7 +97,7 @@ def test_mix_test_runs_them_all_without_a_warning(mix_test):
 
 
 @needs_elixir
-def test_each_fails_by_its_assertion_while_its_hole_is_open(outcomes):
+def test_each_fails_by_its_assertion_while_its_bug_is_open(outcomes):
     assert outcomes["none"] == {each.finding: "refuted" for each in TESTED}
 
 
@@ -113,7 +113,7 @@ def test_all_pass_with_all_repairs(outcomes):
 
 
 @needs_elixir
-def test_the_repair_of_one_hole_leaves_the_others_open(outcomes):
+def test_the_repair_of_one_bug_leaves_the_others_open(outcomes):
     assert {outcomes["fetch-topic"][each] for each in ("F15", "F50", "F29", "F20")} == {"refuted"}
     assert {outcomes["keep-edge"][each] for each in ("F50", "F29")} == {"refuted"}
     assert {outcomes["keep-latch"][each] for each in ("F60", "F42", "F36")} == {"refuted"}
@@ -164,9 +164,9 @@ def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
     assert source_of("BrokerServer")[1][:8] in done.stderr
 
 
-def test_each_hole_that_was_run_on_malachi_has_a_file(checkout):
+def test_each_bug_that_was_run_on_malachi_has_a_file(checkout):
     names = {each.name for each in (checkout / "test" / "holes").iterdir()}
-    run_there = [it for it in HOLES if status_of(it).rank == STATUSES["F60"].rank]
+    run_there = [it for it in RANKED_PROTOCOL_BUGS if status_of(it).rank == STATUSES["F60"].rank]
 
     assert names >= {HELPER, *(f"{each.name.replace('-', '_')}_test.exs" for each in run_there)}
     assert all(each.is_in_code for each in TESTED)

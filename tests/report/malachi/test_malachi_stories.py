@@ -6,7 +6,7 @@ import re
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.model.target.invariants.truth import segment_name
@@ -28,7 +28,7 @@ def steps_of(*lines, **changes):
     steps = (re.sub("(, but|$)", r" at once\1", line, count=1) for line in lines)
     name = "run-repaired:steps=" + "; ".join(f"{at}: {it}" for at, it in enumerate(steps, 1))
     scope, model = scope_with(name, "a test"), model_with(name, changes)
-    trace = trace_of_moves(model, [(1, 0)] * len(lines), NO_LAW)
+    trace = trace_of_moves(model, [(1, 0)] * len(lines), NO_INVARIANT)
     return "\n".join(story_of(scope, model, trace, defect_in(scope)).step_lines(is_whole=False))
 
 

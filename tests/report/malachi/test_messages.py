@@ -1,10 +1,10 @@
-"""The messages of a counterexample come from its events, and the hole's step is marked."""
+"""The messages of a counterexample come from its events, and the bug's step is marked."""
 
 from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -30,7 +30,7 @@ PLANE = "control plane"
 def diagram_of_finding(name):
     """The sequence diagram of a finding's counterexample."""
     model = finding_named(name).build()
-    return diagram_of_trace(model, search(model).trace, hole_of(name))
+    return diagram_of_trace(model, search(model).trace, protocol_bug_of(name))
 
 
 def arrows(step):
@@ -81,8 +81,8 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
 def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause):
     steps = diagram_of_finding(name).steps
 
-    assert [(at, it.holes) for at, it in enumerate(steps, 1) if it.holes] == [
-        (number, (hole_of(name),))
+    assert [(at, it.bugs) for at, it in enumerate(steps, 1) if it.bugs] == [
+        (number, (protocol_bug_of(name),))
     ]
     assert any(cause in each.text for each in steps[number - 1].messages)
 
@@ -149,13 +149,13 @@ def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
 
 
 def test_a_broker_that_was_not_asked_gives_no_answer():
-    """This defect seals a segment without a fence. It is no hole, so nothing is marked."""
+    """This defect seals a segment without a fence. It is no bug, so nothing is marked."""
     model = next(each for each in DEFECTS if each.name == "D02").build()
 
     scene = diagram_of_trace(model, search(model).trace)
 
     assert scene.participants == ("f1", PLANE)
-    assert not any(step.holes for step in scene.steps)
+    assert not any(step.bugs for step in scene.steps)
 
 
 def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
@@ -172,7 +172,7 @@ def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(
     steps = diagram_of_finding(name).steps
 
     (lost,) = (it for step in steps for it in step.messages if it.kind == "loses")
-    (landing,) = (step for step in steps if step.holes)
+    (landing,) = (step for step in steps if step.bugs)
     assert arrows(landing) == [(lost.sender, PLANE, f"late: {lost.text.rpartition(' (')[0]}")]
 
 
@@ -209,7 +209,7 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
     model = scripted_model("expired", script, 0, REFERENCE)
     trace = search(model).trace
 
-    *earlier, audit = replay_steps(model, trace, hole_of("F15"))
+    *earlier, audit = replay_steps(model, trace, protocol_bug_of("F15"))
 
     assert trace.moves[-1].label.count(" / ") > 1
     assert audit.label == f"the audit fails: {script_text(trace.moves[-1].label).split(' / ')[-1]}"
@@ -217,8 +217,8 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
         "produce rec-x0",
         "read_consume t/r0 from t/r0 at 0",
     ]
-    assert [it.name for step in earlier for it in step.holes] == ["expired-range"]
-    assert not any(step.holes for step in replay_steps(model, trace))
+    assert [it.name for step in earlier for it in step.bugs] == ["expired-range"]
+    assert not any(step.bugs for step in replay_steps(model, trace))
     shown = [line[2:] for line in audit.lines() if line.startswith("- ")]
     said = script_text(trace.moves[-1].label).removeprefix("the audit: ").split(" / ")
     assert [each for each in shown if each in said] == said

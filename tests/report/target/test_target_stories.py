@@ -32,7 +32,7 @@ EARLY_ACK = target_defect_named("T05")
 NUMBERS = re.compile(r" *(\d+)(?:-(\d+))?\. ")
 RETIRED_LOG_OMITTED = """
 from malachi_model.checker.model.target.random.random_runs import Run
-from malachi_model.checker.model.target.playing.player import BreachError
+from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.random.simplifying import simplified
 from malachi_model.checker.model.target.playing.stage import ROOT, Stage, small_layout
 from malachi_model.checker.report.target.target_stories import counterexample_lines
@@ -48,7 +48,7 @@ try:
     stage.coordinate(3)
     for child in children:
         stage.ask(Consume(child, "start", 10), at="f2")
-except BreachError:
+except ViolationError:
     print(*counterexample_lines(simplified(Run(stage.player, tuple(stage.script)))), sep="\\n")
 """
 
@@ -121,7 +121,7 @@ def test_each_defect_is_marked_and_folding_hides_no_step(defect):
 def broken_as_a_case(run, defect):
     """Return the invariants that a run violates if it is saved and then replayed."""
     result = run_target_case(case_of_run(run, Heading("saved", ""), defect))
-    return {each.law for each in result.broken}
+    return {each.invariant for each in result.broken}
 
 
 def test_a_variant_in_a_smaller_cluster_names_no_broker_that_is_gone():

@@ -8,7 +8,7 @@ from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import case_model, case_of
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
@@ -24,28 +24,28 @@ from malachi_model.checker.tools.explorer.views.links import parse_link
 from tests.support.outputs.diagram_grammar import faults_of
 
 
-def verdict_of(trace: Trace, world: Setup) -> str:
+def verdict_of(trace: Trace, setup: Setup) -> str:
     """Save a trace as a case file, run that file, and return the verdict.
 
     On the way, assert that its diagrams are well formed, that it can be exported as calls of a
     frontend, and that the explorer replays it.
     """
-    scope = scope_named(world.scope)
+    scope = scope_named(setup.scope)
     assert scope is not None
-    case = parse(case_to_toml(case_of(trace, world, scope.show, "case")))
-    diagram = diagram_of_trace(case_model(world).model, trace, hole_of(world.finding or ""))
+    case = parse(case_to_toml(case_of(trace, setup, scope.show, "case")))
+    diagram = diagram_of_trace(case_model(setup).model, trace, protocol_bug_of(setup.finding or ""))
     assert faults_of(sequence_mermaid(diagram, ["the end"])) == []
     ET.fromstring(sequence_svg(diagram, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
     adds_vnode = any(" moves to a new " in each.label for each in trace.moves)
-    has_other_rules = world.defect is not None or "callers=today" in world.scope
+    has_other_rules = setup.defect is not None or "callers=today" in setup.scope
     # The exported calls run on the correct rules, and no call adds a vnode.
-    assert exported.departs_at is None or has_other_rules or adds_vnode
+    assert exported.mismatch_at is None or has_other_rules or adds_vnode
     # Every counterexample for a known bug can be exported.
-    assert exported.calls is not None or world.finding is None
-    if is_scripted(world.scope):
+    assert exported.calls is not None or setup.finding is None
+    if is_scripted(setup.scope):
         assert run_case(parse(exported.case)).verdict == "as expected"
-    if name := world.defect or world.finding:
+    if name := setup.defect or setup.finding:
         assert_explorer_plays(name, trace)
     return run_case(case).verdict
 

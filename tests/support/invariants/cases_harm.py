@@ -140,6 +140,6 @@ TABLE = {
 
 CASES = tuple(
     case
-    for law, (holds, broken) in TABLE.items()
-    for case in tell(law, holds=zip(holds), broken=zip(broken))
+    for invariant, (holds, broken) in TABLE.items()
+    for case in tell(invariant, holds=zip(holds), broken=zip(broken))
 )

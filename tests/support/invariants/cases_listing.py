@@ -76,9 +76,9 @@ def of_ranges() -> Iterator[Case]:
         broken=[(ONE_SEALED, (*ONE_SEALED, (SECOND, OPEN)))],
     )
     # Arguments: before, segment_id, after
-    law = ranges.a_seal_that_comes_second_moves_nothing
+    invariant = ranges.a_seal_that_comes_second_moves_nothing
     yield from tell(
-        law,
+        invariant,
         holds=[
             ((), FIRST, ONE_ACTIVE),
             (ONE_ACTIVE, FIRST, ONE_SEALED),
@@ -175,23 +175,23 @@ def of_failovers() -> Iterator[Case]:
         broken=[(ONE_ACTIVE, alone)],
     )
     # Arguments: before, asking, after
-    law = healing.a_failover_seals_only_what_a_majority_answered
+    invariant = healing.a_failover_seals_only_what_a_majority_answered
     yield from tell(
-        law,
+        invariant,
         holds=[(ONE_ACTIVE, asking, ONE_SEALED), (ONE_ACTIVE, alone, ONE_ACTIVE)],
         broken=[
             (ONE_ACTIVE, alone, ONE_SEALED),
             (ONE_ACTIVE, replace(asking, failed=(B,)), ONE_SEALED),
         ],
     )
-    for law in (
+    for invariant in (
         # Arguments: before, asking, after
         healing.a_failover_seals_at_the_highest_end,
         # Arguments: before, asking, after
         healing.a_failover_puts_the_holder_first,
     ):
         yield from tell(
-            law,
+            invariant,
             holds=[
                 (ONE_ACTIVE, asking, ONE_SEALED),
                 (ONE_ACTIVE, lower, ()),
@@ -215,9 +215,9 @@ def of_failovers() -> Iterator[Case]:
 def of_copies() -> Iterator[Case]:
     """Cases for the copies of a sealed segment. `LOG` is complete, and `SHORT` is not."""
     # Arguments: segment, replicas
-    law = healing.a_sealed_segment_is_led_by_a_copy_that_holds_it
+    invariant = healing.a_sealed_segment_is_led_by_a_copy_that_holds_it
     yield from tell(
-        law,
+        invariant,
         holds=[
             (OPEN, ()),
             (replace(CLOSED, replica_set=()), ()),

@@ -120,9 +120,9 @@ def of_skips() -> Iterator[Case]:
         replace(PAGE, skips=(replace(SKIP, offsets=None),)),
     )
     # Arguments: passage, source, offset, is_gone
-    law = reading.a_skip_counts_each_offset_that_is_gone_once
+    invariant = reading.a_skip_counts_each_offset_that_is_gone_once
     yield from tell(
-        law,
+        invariant,
         holds=[
             (passage(counted), 0, Offset(2), True),
             (passage(counted), 0, Offset(0), False),
@@ -174,9 +174,9 @@ def of_reads() -> Iterator[Case]:
     one, two = Count(1), [passed(1), passed(2)]
     above_counter = passed(3, is_known=False)
     # Arguments: offset, budget, reply, stretch
-    law = reading.a_read_answers_the_next_listed_record
+    invariant = reading.a_read_answers_the_next_listed_record
     yield from tell(
-        law,
+        invariant,
         holds=[
             (Offset(1), one, Records((record(1),)), two),
             (Offset(3), one, Eof(), [*two, above_counter]),

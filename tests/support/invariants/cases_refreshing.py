@@ -127,9 +127,9 @@ def of_views() -> Iterator[Case]:
     register = RegisterSegment(HERE, FIRST, (A, B), Offset(0))
     listed = replace(SEEN, listing=ONE_ACTIVE, journal=(seal,))
     # Arguments: read, before, after
-    law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
+    invariant = refreshing.a_refresh_replays_what_was_commanded_since_the_read
     yield from tell(
-        law,
+        invariant,
         holds=[
             (ONE_ACTIVE, SEEN, listed),
             ((), listed, listed),

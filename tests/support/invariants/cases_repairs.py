@@ -224,5 +224,7 @@ TABLE = {
 }
 
 CASES = tuple(
-    case for law, (holds, broken) in TABLE.items() for case in tell(law, holds=holds, broken=broken)
+    case
+    for invariant, (holds, broken) in TABLE.items()
+    for case in tell(invariant, holds=holds, broken=broken)
 )

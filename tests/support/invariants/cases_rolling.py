@@ -338,13 +338,13 @@ def of_refusals() -> Iterator[Case]:
 def of_waits() -> Iterator[Case]:
     """Cases for whether a frontend holds a refused batch for a retry, or fails it."""
     # Arguments: before, heard, now, window
-    law = producing.a_refused_batch_is_held_once_behind_an_own_fence
+    invariant = producing.a_refused_batch_is_held_once_behind_an_own_fence
     awaiting = replace(WRITING, awaited=Fencing(FIRST, NOW))
     elsewhere = replace(WRITING, awaited=Fencing(SECOND, NOW), listing=((SECOND, NEXT),))
 
     def case_of(before: object, heard: object, now: Millis, *, again: bool, held: bool) -> Case:
         given = {"is_again": again, "is_held": held}
-        return Case(law, (before, heard, now, WINDOW), "", given)
+        return Case(invariant, (before, heard, now, WINDOW), "", given)
 
     yield case_of(awaiting, REFUSED, NOW, again=False, held=True)
     yield case_of(awaiting, REFUSED, LATE, again=False, held=False)

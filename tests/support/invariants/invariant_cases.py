@@ -80,35 +80,35 @@ POSITIONS: Positions = Map({HERE: Cursor(0, Offset(1))})
 class Case:
     """Arguments for an invariant, and whether it should hold for them."""
 
-    law: Callable[..., bool]
+    invariant: Callable[..., bool]
     values: tuple[object, ...]
     broken: str
     """Which condition the arguments violate; empty if the invariant holds."""
     named: Mapping[str, bool] = field(default_factory=dict)
 
-    def holds(self, law: Callable[..., bool]) -> bool:
+    def holds(self, invariant: Callable[..., bool]) -> bool:
         """Call an invariant, or a weakened version of it, with these arguments."""
-        return law(*self.values, **self.named)
+        return invariant(*self.values, **self.named)
 
 
 def cases_of(
-    law: Callable[..., bool], holds: tuple[object, ...], /, **broken: tuple[object, ...]
+    invariant: Callable[..., bool], holds: tuple[object, ...], /, **broken: tuple[object, ...]
 ) -> Iterator[Case]:
     """Yield one case in which an invariant holds, and one for each named way to violate it."""
-    yield Case(law, holds, "")
+    yield Case(invariant, holds, "")
     for what, values in broken.items():
-        yield Case(law, values, what)
+        yield Case(invariant, values, what)
 
 
 def tell(
-    law: Callable[..., bool],
+    invariant: Callable[..., bool],
     *,
     holds: Iterable[tuple[object, ...]],
     broken: Iterable[tuple[object, ...]],
 ) -> Iterator[Case]:
     """Yield a case for each tuple of arguments: `holds` satisfy the invariant, `broken` do not."""
-    yield from (Case(law, values, "") for values in holds)
-    yield from (Case(law, values, f"broken {index}") for index, values in enumerate(broken))
+    yield from (Case(invariant, values, "") for values in holds)
+    yield from (Case(invariant, values, f"broken {index}") for index, values in enumerate(broken))
 
 
 def record(offset: int, value: bytes = b"v") -> Record:
@@ -120,15 +120,15 @@ def of_placing() -> Iterator[Case]:
     """Cases for a refused placement, which must count the failure domains correctly."""
     wish = Wish((A, B, C), 3, None, Map[Broker, Attributes](), 4, is_hard=True)
     # Arguments: reply, wish
-    law = placing.a_placement_is_refused_only_where_domains_are_missing
+    invariant = placing.a_placement_is_refused_only_where_domains_are_missing
     yield from cases_of(
-        law,
+        invariant,
         (InsufficientDomains(3, 4), wish),
         covered=(InsufficientDomains(2, 4), wish),
         required=(InsufficientDomains(3, 5), wish),
         missing=(InsufficientDomains(3, 3), replace(wish, min_domains=3)),
     )
-    yield Case(law, (NoBrokers(), wish), "")
+    yield Case(invariant, (NoBrokers(), wish), "")
 
 
 def of_producing() -> Iterator[Case]:
@@ -136,16 +136,16 @@ def of_producing() -> Iterator[Case]:
     heard = Heard(FIRST, (record(3), record(4)), Appended(Offset(4)))
     acknowledged = Acknowledged(FIRST, Offset(3), Offset(4), heard.records)
     # Arguments: heard, acknowledged
-    law = producing.an_answered_batch_is_acknowledged_where_it_stands
+    invariant = producing.an_answered_batch_is_acknowledged_where_it_stands
     yield from cases_of(
-        law,
+        invariant,
         (heard, acknowledged),
         first=(heard, replace(acknowledged, first=Offset(2))),
         last=(heard, replace(acknowledged, last=Offset(5))),
         nothing=(heard, None),
         refused=(replace(heard, reply=Sealed(Offset(3))), acknowledged),
     )
-    yield Case(law, (replace(heard, reply=Sealed(Offset(3))), None), "")
+    yield Case(invariant, (replace(heard, reply=Sealed(Offset(3))), None), "")
 
 
 def of_ranges() -> Iterator[Case]:
@@ -153,9 +153,9 @@ def of_ranges() -> Iterator[Case]:
     block = Range(Position(0), Position(2), 4, State.SEALED, (HERE,))
     before = ((CHILD, block),)
     # Arguments: before, after
-    law = ranges.a_range_that_was_listed_keeps_its_block
+    invariant = ranges.a_range_that_was_listed_keeps_its_block
     yield from cases_of(
-        law,
+        invariant,
         (before, before),
         gone=(before, ()),
         start=(before, ((CHILD, replace(block, key_start=Position(1))),)),
@@ -164,8 +164,8 @@ def of_ranges() -> Iterator[Case]:
         state=(before, ((CHILD, replace(block, state=State.ACTIVE)),)),
     )
     alive = ((CHILD, replace(block, state=State.ACTIVE)),)
-    yield Case(law, (alive, alive), "")
-    yield Case(law, (alive, before), "")
+    yield Case(invariant, (alive, alive), "")
+    yield Case(invariant, (alive, before), "")
 
 
 def of_refreshing() -> Iterator[Case]:
@@ -173,9 +173,9 @@ def of_refreshing() -> Iterator[Case]:
     writing = replace(SEEN, head=HEAD, listing=((FIRST, OPEN),))
     sealed = replace(SEEN, listing=((FIRST, CLOSED),))
     # Arguments: before, after
-    law = refreshing.no_sealed_head_survives_a_refresh
+    invariant = refreshing.no_sealed_head_survives_a_refresh
     yield from cases_of(
-        law,
+        invariant,
         (writing, writing),
         head=(writing, replace(writing, head=None)),
         counter=(writing, replace(writing, counter=Offset(4))),
@@ -183,27 +183,29 @@ def of_refreshing() -> Iterator[Case]:
         edge=(writing, replace(sealed, counter=Offset(4))),
         new=(SEEN, writing),
     )
-    yield Case(law, (replace(writing, counter=Offset(5)), sealed), "")
+    yield Case(invariant, (replace(writing, counter=Offset(5)), sealed), "")
     retired = replace(SEEN, listing=(), is_retired=True)
-    yield Case(law, (writing, retired), "")
-    yield Case(law, (replace(writing, counter=Offset(5)), replace(sealed, is_retired=True)), "")
-    yield Case(law, (writing, replace(retired, head=HEAD)), "the head of a retired range")
+    yield Case(invariant, (writing, retired), "")
     yield Case(
-        law, (writing, replace(retired, counter=Offset(4))), "the counter of a retired range"
+        invariant, (replace(writing, counter=Offset(5)), replace(sealed, is_retired=True)), ""
     )
-    yield Case(law, (replace(writing, listing=()), replace(writing, listing=())), "")
-    yield Case(law, (SEEN, SEEN), "")
+    yield Case(invariant, (writing, replace(retired, head=HEAD)), "the head of a retired range")
+    yield Case(
+        invariant, (writing, replace(retired, counter=Offset(4))), "the counter of a retired range"
+    )
+    yield Case(invariant, (replace(writing, listing=()), replace(writing, listing=())), "")
+    yield Case(invariant, (SEEN, SEEN), "")
     # Arguments: before, after
-    law = refreshing.a_known_end_survives_a_mute_primary
+    invariant = refreshing.a_known_end_survives_a_mute_primary
     unknown = replace(SEEN, is_recovered=False)
     yield from cases_of(
-        law,
+        invariant,
         (SEEN, SEEN),
         recovered=(SEEN, unknown),
         counter=(SEEN, replace(SEEN, counter=Offset(2))),
     )
-    yield Case(law, (unknown, unknown), "")
-    yield Case(law, (replace(SEEN, counter=None), unknown), "")
+    yield Case(invariant, (unknown, unknown), "")
+    yield Case(invariant, (replace(SEEN, counter=None), unknown), "")
     yield from of_unread()
 
 
@@ -233,17 +235,17 @@ def of_rolling() -> Iterator[Case]:
     before = replace(SEEN, head=HEAD, counter=Offset(5), listing=((FIRST, OPEN),))
     after = replace(SEEN, listing=recorded)
     # Arguments: recorded, closing, before, after
-    law = rolling.a_conflict_takes_the_length_on_record
+    invariant = rolling.a_conflict_takes_the_length_on_record
     yield from cases_of(
-        law,
+        invariant,
         (recorded, closing, before, after),
         counter=(recorded, closing, before, replace(after, counter=Offset(5))),
         head=(recorded, closing, before, replace(after, head=HEAD)),
         owed=(recorded, closing, before, replace(after, owed=ROLL)),
     )
-    yield Case(law, ((), closing, before, before), "")
-    yield Case(law, (before.listing, closing, before, before), "")
-    yield Case(law, (recorded, closing, replace(before, listing=recorded), before), "")
+    yield Case(invariant, ((), closing, before, before), "")
+    yield Case(invariant, (before.listing, closing, before, before), "")
+    yield Case(invariant, (recorded, closing, replace(before, listing=recorded), before), "")
     sent = replace(SEEN, owed=replace(ROLL, fence_sent_at=NOW), awaited=Fencing(FIRST, NOW))
     yield from cases_of(
         # Arguments: after, now
@@ -266,15 +268,15 @@ def of_reading() -> Iterator[Case]:
         shown = Page((), Cursor(0, Offset(5)), skips)
         return (Passage((HERE,), "start", Count(9), shown, (stored,)),)
 
-    law = reading.a_skip_covers_nothing_that_is_stored
+    invariant = reading.a_skip_covers_nothing_that_is_stored
     yield from cases_of(
-        law,
+        invariant,
         page(gone, later),
         order=page(later, gone),
         empty=page(gone, replace(later, offsets=Count(0))),
         covers=page(gone, replace(later, offsets=Count(2))),
     )
-    yield Case(law, page(replace(gone, from_offset=Offset(5), offsets=None)), "")
+    yield Case(invariant, page(replace(gone, from_offset=Offset(5), offsets=None)), "")
 
 
 CASES = (

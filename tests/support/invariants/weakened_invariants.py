@@ -12,12 +12,12 @@ from copy import deepcopy
 from importlib.resources import files
 from typing import cast
 
-Law = Callable[..., bool]
+Invariant = Callable[..., bool]
 
 
-def laws() -> dict[str, Law]:
+def invariants() -> dict[str, Invariant]:
     """Return all invariants by name: the functions whose docstring begins with a rule's id."""
-    found: dict[str, Law] = {}
+    found: dict[str, Invariant] = {}
     for file in files("malachi_model.spec.laws").iterdir():
         name = file.name.removesuffix(".py")
         # The name is unchanged if this is not a Python file.
@@ -28,17 +28,17 @@ def laws() -> dict[str, Law]:
             sys.modules[f"malachi_model.spec.laws.{name}"], inspect.isfunction
         )
         found |= {
-            each: law
-            for each, law in members
-            if law.__module__ == f"malachi_model.spec.laws.{name}"
-            and (law.__doc__ or "").startswith("[")
+            each: invariant
+            for each, invariant in members
+            if invariant.__module__ == f"malachi_model.spec.laws.{name}"
+            and (invariant.__doc__ or "").startswith("[")
         }
     return dict(sorted(found.items()))
 
 
-def struck(law: Law) -> Iterator[tuple[str, Law]]:
+def struck(invariant: Invariant) -> Iterator[tuple[str, Invariant]]:
     """Yield each variant of an invariant that lacks one condition, after that condition's text."""
-    tree = ast.parse(inspect.getsource(law))
+    tree = ast.parse(inspect.getsource(invariant))
     (function,) = tree.body
     assert isinstance(function, ast.FunctionDef)
     function.decorator_list = []
@@ -47,10 +47,10 @@ def struck(law: Law) -> Iterator[tuple[str, Law]]:
             changed = deepcopy(tree)
             copied_node = list(ast.walk(changed.body[0]))[index]
             strike(copied_node, part)
-            namespace = dict(vars(sys.modules[law.__module__]))
-            code = compile(ast.fix_missing_locations(changed), f"<{law.__name__}>", "exec")
+            namespace = dict(vars(sys.modules[invariant.__module__]))
+            code = compile(ast.fix_missing_locations(changed), f"<{invariant.__name__}>", "exec")
             exec(code, namespace)  # noqa: S102 - a variant of our own invariant
-            yield removed, cast("Law", namespace[law.__name__])
+            yield removed, cast("Invariant", namespace[invariant.__name__])
 
 
 def parts_of(node: ast.AST) -> Iterator[tuple[str, int]]:

@@ -21,9 +21,9 @@ def outside(domain: Iterable[Atom], conditions: Sequence[Clause]) -> Values | No
         return None
     solver = Solver()
     solver.push(tuple(domain))
-    for clause in conditions:
+    for spec_rule in conditions:
         # Require that at least one atom of this condition is false.
-        solver.push(*((atom.negated,) for atom in clause))
+        solver.push(*((atom.negated,) for atom in spec_rule))
     return solver.satisfying_values()
 
 

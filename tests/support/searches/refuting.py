@@ -26,14 +26,14 @@ class Narrowed:
         return options[self.picks[name]] if name in self.picks else self.draw.pick(name, options)
 
 
-def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> StepCounterexample:
+def refuted(stage: Obligation, invariant: str, picks: Mapping[str, int]) -> StepCounterexample:
     """Return the first values that violate an invariant, given some picks. Fails if none do."""
     explorer = Explorer()
     with symbolic_lengths():
         paths = explorer.paths(lambda: tuple(stage(Narrowed(explorer, picks))))
         for path in paths:
             claims = (each for taken in path.outcome for each in taken.claims)
-            for claim in (each for each in claims if each.law == law):
+            for claim in (each for each in claims if each.invariant == invariant):
                 for branch in explorer.branches(claim.holds):
                     # The invariant is false on this branch, and its witness has concrete integers.
                     if not branch.outcome:
@@ -41,4 +41,4 @@ def refuted(stage: Obligation, law: str, picks: Mapping[str, int]) -> StepCounte
                         return StepCounterexample(
                             {**path.picks, **branch.picks, **picks}, branch.witness
                         )
-    raise AssertionError(f"{law} is proved")
+    raise AssertionError(f"{invariant} is proved")

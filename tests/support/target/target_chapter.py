@@ -12,7 +12,7 @@ from typing import get_args
 
 from malachi_model.checker.model.target.invariants.guarantees import sentence_of
 from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.report.lookup.citations import CITED, first_paragraph
 from malachi_model.reference.target import messages
 from tests.support.target.target_pictures import PICTURES
@@ -117,7 +117,7 @@ def derived_pages() -> dict[Path, str]:
         ("messages.md", ("message", "from", "to", "fields", "meaning"), message_rows()),
         ("messages.md", ("kind of message", "guarantee"), guarantee_rows()),
         ("guarantees.md", ("safety invariant", *columns), invariant_rows(SAFETY_INVARIANTS)),
-        ("liveness.md", ("liveness invariant", *columns), invariant_rows(SERVICE_INVARIANTS)),
+        ("liveness.md", ("liveness invariant", *columns), invariant_rows(LIVENESS_INVARIANTS)),
     )
     pages = {CHAPTER / name: (CHAPTER / name).read_text("utf-8") for name, _, _ in tables}
     for name, heading, rows in tables:

@@ -70,14 +70,14 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
 
 
 @pytest.mark.slow
-def test_a_difference_that_a_repair_makes_is_shown_under_its_clause(compared):
+def test_a_difference_that_a_repair_makes_is_shown_under_its_rule(compared):
     _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
 
     assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
 
 
 @pytest.mark.slow
-def test_a_change_of_a_role_of_the_target_is_shown_under_its_clause(copy, compared):
+def test_a_change_of_a_role_of_the_target_is_shown_under_its_rule(copy, compared):
     edit(copy / "reference/target/topics.py", "move_replica", "return topic")
 
     _, report = compared(ROOT, copy, "--scope=target-blank", *ALONE)
@@ -224,16 +224,18 @@ def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
     finding = finding_named("F26")
     with (copy / "checker/model/malachi/counterexamples/findings.py").open("a") as file:
         file.write("FINDINGS = ()\n")
-    laws = (copy / "spec/laws").glob("*.py")
-    (page,) = (each for each in laws if f"def {finding.law}(" in each.read_text("utf-8"))
-    edit(page, finding.law, "return True")
+    invariants = (copy / "spec/laws").glob("*.py")
+    (page,) = (
+        each for each in invariants if f"def {finding.invariant}(" in each.read_text("utf-8")
+    )
+    edit(page, finding.invariant, "return True")
 
     _, report = compared(ROOT, copy, "--scope", finding.scope, "--skip=scopes", "--skip=scenarios")
 
     assert {"name": f"F26 {finding.title}", "old": "open", "new": "closed"} in report["findings"]
 
 
-def test_a_defect_is_put_into_the_worlds_of_findings(compared, golden):
+def test_a_defect_is_put_into_the_scopes_of_findings(compared, golden):
     scope = finding_named("F26").scope
 
     _, report = compared("D09", "--scope", scope, "--skip=scopes", "--skip=scenarios")
@@ -306,7 +308,7 @@ def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(
 
 
 @pytest.mark.slow
-def test_the_report_names_the_clause_of_a_broken_invariant(copy, capsys):
+def test_the_report_names_the_rule_of_a_broken_invariant(copy, capsys):
     rolling = copy / "reference/rolling.py"
     counter = "Offset(start + final)"
     rising = f"max({counter}, front.offsets.get(roll.range_id, 0))"

@@ -27,9 +27,9 @@ from malachi_model.checker.tools.compare.versions import open_versions
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
-def parted(old, new, laws=()):
+def parted(old, new, invariants=()):
     """Compare two models. Return the length of the shortest run to each kind of difference."""
-    product = Product(old, new, ValueComparer(), set(), laws)
+    product = Product(old, new, ValueComparer(), set(), invariants)
     search(product.model)
     kinds = [each.kind for each in product.partings.values()]
     groups = {key: kinds.index(each.kind) for key, each in product.partings.items()}

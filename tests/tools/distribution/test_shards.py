@@ -99,18 +99,16 @@ def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
 
 
 @pytest.mark.slow
-def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one(
-    capsys, monkeypatch
-):
+def test_parts_show_the_bugs_of_the_whole_and_a_listed_bug_has_to_occur_in_one(capsys, monkeypatch):
     scope = scope_named(SMALL)
-    holes = search(scope.build()).but_for
-    assert {*search(split_search(2, 3)[0].narrow(scope.build())).but_for} < {*holes}
+    bugs = search(scope.build()).but_for
+    assert {*search(split_search(2, 3)[0].narrow(scope.build())).but_for} < {*bugs}
 
-    for listed, code in ((holes, Exit.OK), ((*holes, "closed-head"), Exit.BROKEN)):
+    for listed, code in ((bugs, Exit.OK), ((*bugs, "closed-head"), Exit.BROKEN)):
         found = (replace(scope, findings=listed),)
         monkeypatch.setattr(check_selection, "scopes_named", lambda *_, found=found, **__: found)
         ended, report = reported(capsys, "check", scope.name, "--parts=3", "--workers=1")
-        assert (ended, report["scopes"][0]["but_for"]) == (code, list(holes))
+        assert (ended, report["scopes"][0]["but_for"]) == (code, list(bugs))
     assert "closed-head is listed" in report["scopes"][0]["problem"]
 
     ended, report = reported(capsys, "check", scope.name, "--shard=1/2")
@@ -156,7 +154,7 @@ def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
 def test_a_worker_finds_a_defect_by_its_name():
     record = next(each for each in expected_records() if each.name == "D02")
 
-    assert RecordSearch("D02").report(None).trace.law.name == record.law
+    assert RecordSearch("D02").report(None).trace.law.name == record.invariant
 
 
 @pytest.mark.slow
@@ -218,8 +216,8 @@ def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
         return found
 
     def essence(found):
-        holes = {kind: (each.run.schedule.seed, each.seeds) for kind, each in found.holes.items()}
-        return found.calls, found.judged, holes, found.coverage.reached, found.coverage.pairs
+        bugs = {kind: (each.run.schedule.seed, each.seeds) for kind, each in found.bugs.items()}
+        return found.calls, found.judged, bugs, found.coverage.reached, found.coverage.pairs
 
     added = campaign("1", 0)
     for seeds in split_seeds("1", 7, 3):

@@ -1,4 +1,4 @@
-"""`explain`: every law, defect and finding from its sentence to its story and diagram."""
+"""`explain`: every invariant, defect and finding from its sentence to its story and diagram."""
 
 import json
 import re
@@ -103,7 +103,7 @@ def test_the_explanation_of_a_finding_says_what_permits_it(
 
 
 @pytest.mark.slow
-def test_a_law_that_no_named_change_breaks_says_so(
+def test_an_invariant_that_no_named_change_breaks_says_so(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     unbroken = [
@@ -176,7 +176,7 @@ def test_an_unknown_name_gets_one_line_with_the_nearest(
     assert said in line
 
 
-def test_a_clause_that_one_law_is_about_is_explained_by_it(
+def test_a_rule_that_one_invariant_is_about_is_explained_by_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert explained("rol-3", "text", capsys) == explained(
@@ -196,12 +196,12 @@ def test_the_explanation_of_an_invariant_says_whether_it_is_proved() -> None:
 
 
 @pytest.mark.slow
-def test_every_name_can_be_explained_and_its_law_is_known() -> None:
+def test_every_name_can_be_explained_and_its_invariant_is_known() -> None:
     found = [explanation_of(name) for name in known_names()]
 
     assert None not in found
     known = {*searched_invariants(), *proved_only_invariants()}
-    assert all(each.law.name in known for each in found if each is not None)
+    assert all(each.invariant.name in known for each in found if each is not None)
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_every_name_can_be_explained_and_its_law_is_known() -> None:
         ("a_latch_names_the_end_of_its_log", "spec/laws/supporting.py:"),
     ],
 )
-def test_a_law_that_the_prover_alone_judges_is_explained_too(
+def test_an_invariant_that_the_prover_alone_judges_is_explained_too(
     name: str, file: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     said = explained(name, "text", capsys)
@@ -221,19 +221,19 @@ def test_a_law_that_the_prover_alone_judges_is_explained_too(
     assert file in said
 
 
-def test_every_law_that_is_proved_can_be_explained() -> None:
+def test_every_invariant_that_is_proved_can_be_explained() -> None:
     assert [name for name in invariant_names() if explanation_of(name) is None] == []
 
 
 def test_the_explanation_of_a_progress_goal_has_its_source_location() -> None:
-    """[ROL-39] A goal of progress stands beside its worlds, and not in spec/laws."""
+    """[ROL-39] A goal of progress stands beside its scopes, and not in spec/laws."""
     explanation = explanation_of("F36")
 
     assert explanation is not None
-    assert explanation.law_at is not None
-    assert explanation.law_at.file == "checker/model/malachi/mechanisms/progress.py"
-    line = (ROOT / explanation.law_at.file).read_text("utf-8").splitlines()
-    assert "def " in line[explanation.law_at.line - 1]
+    assert explanation.invariant_at is not None
+    assert explanation.invariant_at.file == "checker/model/malachi/mechanisms/progress.py"
+    line = (ROOT / explanation.invariant_at.file).read_text("utf-8").splitlines()
+    assert "def " in line[explanation.invariant_at.line - 1]
 
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
@@ -299,12 +299,12 @@ def test_a_lasso_counterexample_marks_where_its_loop_begins(golden) -> None:
     golden("explain", page)
 
 
-def test_all_findings_have_a_law_that_is_known() -> None:
-    assert {finding.law for finding in FINDINGS} <= set(searched_invariants())
+def test_all_findings_have_an_invariant_that_is_known() -> None:
+    assert {finding.invariant for finding in FINDINGS} <= set(searched_invariants())
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])
-def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_clauses(form, capsys):
+def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_rules(form, capsys):
     said = explained("F60", form, capsys)
 
     parts = ("what goes wrong", "what users see", "1. f2 hears", "This violates", "REP-1", "PLC-15")

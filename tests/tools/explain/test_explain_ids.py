@@ -14,7 +14,7 @@ from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
@@ -31,7 +31,7 @@ from malachi_model.checker.model.target.invariants.statements import (
 from malachi_model.checker.observe.histories import anomalies
 from malachi_model.checker.observe.live.live_run import Generation
 from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.log_report import LAWS
+from malachi_model.checker.observe.logs.log_report import INVARIANTS
 from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
@@ -60,14 +60,14 @@ IDS = {
         *spec_invariant_names(),
         *invariant_names(),
         *HARMS,
-        *(each.law for each in (*FINDINGS, *ASSUMPTIONS) if each.law),
+        *(each.invariant for each in (*FINDINGS, *ASSUMPTIONS) if each.invariant),
         *(each.caught_by for each in DEFECTS),
     ],
     "invariant of the proof|law": [each.__name__ for each in PARTS],
     "defect": with_titles(DEFECTS),
     "finding": with_titles(FINDINGS),
-    "hole": names(CAUSES),
-    "bug": names(each for each in BUGS.values() if not each.hole),
+    "hole": names(PROTOCOL_BUGS),
+    "bug": names(each for each in BUGS.values() if not each.protocol_bug),
     "repair": REPAIRS,
     "remedy": [f"{each.name}-remedy" for each in FINDINGS if each.remedy],
     "assumption": with_titles(ASSUMPTIONS),
@@ -80,7 +80,7 @@ IDS = {
     "defective broker|defect": with_titles(FAULTY_BROKERS),
     "freedom": names(FREEDOMS),
     "known deviation": names(known_deviations().kinds),
-    "check of event logs": LAWS,
+    "check of event logs": INVARIANTS,
     "event|call": KIND_OF,
     "anomaly in a client history": get_args(anomalies.Kind),
     "call": [*OPERATIONS, *CALLS],
@@ -135,15 +135,15 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
         assert all(f"read ({kind})" in said.lower() for kind in kinds)
 
 
-def test_a_clause_with_several_invariants_or_none_is_explained_itself():
+def test_a_rule_with_several_invariants_or_none_is_explained_itself():
     (_, (several,)), (_, (none,)) = look_up("plc-15"), look_up("[HEA-27]")
 
     invariants = dict(several.facts)["invariants"].split(", ")
-    assert [look_up(each)[0].law.clause for each in invariants] == ["PLC-15"] * 2
+    assert [look_up(each)[0].invariant.clause for each in invariants] == ["PLC-15"] * 2
     assert (none.kind, none.name) == ("clause", "HEA-27")
 
 
-def test_a_clause_of_the_target_is_explained_with_its_code_and_its_invariants():
+def test_a_rule_of_the_target_is_explained_with_its_code_and_its_invariants():
     _, (entry,) = look_up("TGT-18")
 
     assert any("closing.py" in text for label, text in entry.facts if label == "code")

@@ -77,14 +77,14 @@ def verdict_when_saved(screen):
 @pytest.mark.parametrize("path", CASES, ids=lambda path: path.stem)
 def test_a_stored_case_plays_as_run_plays_it(path):
     case = load_case(path)
-    is_of_world = isinstance(case, ScopeCase)
-    run = scope_cases.new_scope_run(case) if is_of_world else call_cases.new_call_run(case)
+    is_of_scope = isinstance(case, ScopeCase)
+    run = scope_cases.new_scope_run(case) if is_of_scope else call_cases.new_call_run(case)
     result = run.result()
 
     screen = look(link_to(str(path)), at=END)
 
     walk = Walk(parse_link(screen.link))
-    states = [each.parts for each in run.moves] if is_of_world else run.states[1:]
+    states = [each.parts for each in run.moves] if is_of_scope else run.states[1:]
     assert [each.parts for each in walk.past[1:]] == states
     assert set(result.broken) <= set(violations_of_run(walk.past).values())
     assert verdict_when_saved(screen) == "as expected"
@@ -92,7 +92,7 @@ def test_a_stored_case_plays_as_run_plays_it(path):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", {each.show: each.name for each in reversed(SCOPES)}.values())
-def test_a_random_walk_in_each_kind_of_world_is_drawn_and_can_be_saved(name):
+def test_a_random_walk_in_each_kind_of_scope_is_drawn_and_can_be_saved(name):
     chance, screen = random.Random(1), look(name)
     pictures = {picture(screen)}
 

@@ -30,8 +30,11 @@ def assert_opens_with_its_run(bug):
     end = handle_request(ScreenRequest(screen.link, at=len(screen.labels) - 1))
 
     assert screen.title == f"{bug.name}: {bug.title}"
-    if bug.hole:
-        assert f"the bug's shortest counterexample, {status_of(bug.hole).finding}:" in screen.about
+    if bug.protocol_bug:
+        assert (
+            f"the bug's shortest counterexample, {status_of(bug.protocol_bug).finding}:"
+            in screen.about
+        )
         assert f"findings {bug.name}" in screen.about
     assert end.notices == []
     assert end.sides[0].violations
@@ -39,22 +42,22 @@ def assert_opens_with_its_run(bug):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [each.name for each in SHOWN if not each.hole])
-def test_a_bug_that_is_no_hole_opens_with_a_run_that_goes_wrong(name):
+@pytest.mark.parametrize("name", [each.name for each in SHOWN if not each.protocol_bug])
+def test_a_bug_that_is_no_protocol_bug_opens_with_a_run_that_goes_wrong(name):
     assert_opens_with_its_run(BUGS[name])
 
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=9)
-@pytest.mark.parametrize("name", [each.name for each in SHOWN if each.hole])
-def test_a_bug_that_is_a_hole_opens_with_a_run_that_goes_wrong(name):
+@pytest.mark.parametrize("name", [each.name for each in SHOWN if each.protocol_bug])
+def test_a_bug_that_is_a_protocol_bug_opens_with_a_run_that_goes_wrong(name):
     assert_opens_with_its_run(BUGS[name])
 
 
 def test_the_catalog_offers_each_bug_unless_it_says_why_it_has_no_run():
     assert [each.name for each in catalog() if each.group == "Bugs"] == [it.name for it in SHOWN]
     for bug in BUGS.values():
-        has_run = any((bug.hole, bug.finding, bug.model_run, bug.scripts, bug.scenarios))
+        has_run = any((bug.protocol_bug, bug.finding, bug.model_run, bug.scripts, bug.scenarios))
         assert has_run != bool(bug.no_run), bug.name
 
 

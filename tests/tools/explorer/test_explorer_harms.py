@@ -105,7 +105,7 @@ def read_of(*values, **facts):
 
 
 @pytest.mark.parametrize(
-    ("read", "law", "marked"),
+    ("read", "invariant", "marked"),
     [
         (read_of(b"a", b"b", b"b"), "no_record_is_delivered_twice", {b"b": Mark.DUPLICATE}),
         (read_of(b"a", b"c"), "no_cursor_passes_a_promised_record", {b"b": Mark.SKIPPED}),
@@ -117,8 +117,10 @@ def read_of(*values, **facts):
         ),
     ],
 )
-def test_a_wrong_read_marks_only_the_records_that_make_it_wrong(read, law, marked):
-    assert {each.value: each.mark for each in harms.harm_in_answer(read, law).records} == marked
+def test_a_wrong_read_marks_only_the_records_that_make_it_wrong(read, invariant, marked):
+    assert {
+        each.value: each.mark for each in harms.harm_in_answer(read, invariant).records
+    } == marked
 
 
 def assert_looks_like_a_failure(name):
@@ -148,7 +150,7 @@ def test_no_defect_or_counterexample_has_the_name_of_an_invariant_as_its_headlin
 
 
 def test_harms_are_worded_only_for_invariants_that_exist():
-    known = {*laws_read(), *(it.caught_by for it in DEFECTS), *(it.law for it in FINDINGS)}
+    known = {*laws_read(), *(it.caught_by for it in DEFECTS), *(it.invariant for it in FINDINGS)}
 
     assert {*harms.SYMPTOMS} <= known
     assert {*harms.WITNESSES} <= {*harms.SYMPTOMS}

@@ -57,7 +57,7 @@ def opened(lines):
     return look(link_with_file("log", text_of(lines)))
 
 
-def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts(golden):
+def test_a_refused_log_opens_with_rule_allowed_value_and_what_it_contradicts(golden):
     screen = opened(night())
 
     (found,) = screen.sides[0].violations

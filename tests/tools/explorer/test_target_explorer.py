@@ -61,8 +61,10 @@ def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
         assert f"t/r0/s0: {3 - len(brokers)} of 3" in side.notes[0]
         assert "guarantees do not apply" in side.notes[1]
         assert "liveness is not required" in side.notes[1]
-        (law,) = (each for each in side.laws if each.startswith("No acknowledged record is lost"))
-        assert "not guaranteed" in law
+        (invariant,) = (
+            each for each in side.invariants if each.startswith("No acknowledged record is lost")
+        )
+        assert "not guaranteed" in invariant
 
 
 @pytest.mark.slow
@@ -84,7 +86,7 @@ def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request()
 
     assert healed.sides[0].verdict.startswith("The cluster serves and heals")
     assert not healed.sides[0].is_excused
-    assert not any("not guaranteed" in each for each in healed.sides[0].laws)
+    assert not any("not guaranteed" in each for each in healed.sides[0].invariants)
     assert any("MoveReplica of t/r0/s0" in each for each in healed.messages)
     assert "p1.1: produce 1 record to t, key a => stored at offset 0 of t/r0\n" in picture(healed)
     assert choose(healed, "ms pass").sides[0].verdict == "No invariant is broken"
@@ -100,7 +102,7 @@ def test_a_request_that_leaves_the_picture_is_not_marked_as_gone():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("nodes", [("b3", "b4"), ("c1", "c2"), ("f1", "f2")])
-def test_service_is_not_due_until_the_stopped_nodes_restart(nodes):
+def test_liveness_is_not_due_until_the_stopped_nodes_restart(nodes):
     stopped = choose(after_losing(), *(f"{each} crashes" for each in nodes), "the faults end")
     restarted = choose(stopped, *(f"{each} restarts" for each in nodes), "the faults end")
 
@@ -122,7 +124,7 @@ def test_going_back_keeps_the_run_until_another_step_is_taken():
     assert ask(branched.left[0]).labels == done.labels
 
 
-def test_a_defect_opens_at_its_breach_and_can_be_compared_with_the_true_roles():
+def test_a_defect_opens_at_its_violation_and_can_be_compared_with_the_true_roles():
     screen = ask("T05", beside="specified", draw=True)
 
     assert screen.breaking == [screen.at]

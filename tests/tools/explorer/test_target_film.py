@@ -71,7 +71,7 @@ def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
 
 @pytest.mark.slow_except("target-lesson-1")
 @pytest.mark.parametrize("name", target_lessons())
-def test_a_lesson_leads_to_its_question_and_each_role_cites_a_clause(name):
+def test_a_lesson_leads_to_its_question_and_each_role_cites_a_rule(name):
     lesson, screen, tasks = target_lessons()[name], ask(name), []
     while not screen.guide.answers:
         film = screen.film
@@ -144,17 +144,17 @@ def test_the_same_message_gets_the_reason_of_the_code_that_ran():
 
 
 @pytest.mark.parametrize(
-    ("lesson", "step", "clause"),
+    ("lesson", "step", "rule_id"),
     [
         (1, "b4 -> b3: Holds", "TGT-8"),
         (1, "v1 -> b3: Probe", "TGT-55"),
         (3, "v1 -> b4: CheckDisk", "TGT-24"),
     ],
 )
-def test_a_reason_begins_with_the_clause_that_explains_its_step(lesson, step, clause):
+def test_a_reason_begins_with_the_rule_that_explains_its_step(lesson, step, rule_id):
     reasons = after(f"target-lesson-{lesson}", step).film.reasons
 
-    assert clause in [reason.clauses[0].id for reason in reasons if reason.clauses]
+    assert rule_id in [reason.clauses[0].id for reason in reasons if reason.clauses]
 
 
 def test_a_message_that_the_explorer_has_never_seen_is_drawn():
@@ -247,7 +247,7 @@ def test_a_head_is_shown_as_proposed_until_a_majority_is_present():
 
     assert "on b3 b4 b1, proposed: 1 present" in picture(one)
     assert "proposed" not in picture(two)
-    assert "TGT-55" in [clause.id for reason in two.film.reasons for clause in reason.clauses]
+    assert "TGT-55" in [spec_rule.id for reason in two.film.reasons for spec_rule in reason.clauses]
 
 
 @pytest.mark.slow
@@ -287,7 +287,7 @@ def test_the_records_of_a_long_segment_share_cells_up_to_each_end():
 @pytest.mark.slow
 @pytest.mark.long_except(every=20)
 @pytest.mark.parametrize("name", [each.name for each in TARGET_DEFECTS])
-def test_a_counterexample_plays_into_its_breach(name):
+def test_a_counterexample_plays_into_its_violation(name):
     end = ask(name)
     before = ask(end.link, frame=end.film.frame - 1)
 

@@ -87,7 +87,7 @@ def test_the_consumer_gets_each_acknowledged_record_once_after_the_user_interfer
 
     go_on(walk, 10)
 
-    assert not walk.player.breaches
+    assert not walk.player.violations
     got = [record for record in consumed(walk) if record in acknowledged(walk)]
     assert len(got) > len(before)
     assert got == acknowledged(walk)[: len(got)]

@@ -377,10 +377,14 @@ def test_a_mutant_is_judged_by_the_most_specific_tests_that_it_can_afford() -> N
         ]
     )
 
-    judges = running.catchers_of(mutant, reaches)
+    catchers = running.catchers_of(mutant, reaches)
 
-    assert [judge.name for judge in judges] == ["quick", "narrow", "broad", "long"]
-    assert [judge.name for judge in running.within_budget(judges)] == ["quick", "narrow", "broad"]
+    assert [catcher.name for catcher in catchers] == ["quick", "narrow", "broad", "long"]
+    assert [catcher.name for catcher in running.within_budget(catchers)] == [
+        "quick",
+        "narrow",
+        "broad",
+    ]
 
 
 def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
@@ -392,7 +396,7 @@ def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
         ]
     )
 
-    assert [judge.name for judge in running.catchers_of(mutant, reaches)] == ["here"]
+    assert [catcher.name for catcher in running.catchers_of(mutant, reaches)] == ["here"]
 
 
 def test_only_test_files_about_the_reference_are_run_against_mutants() -> None:

@@ -1,4 +1,4 @@
-"""Mutants in a process of their own: planted, probed, and noticed by a test or a law."""
+"""Mutants in a process of their own: planted, probed, and noticed by a test or an invariant."""
 
 import json
 import os
@@ -182,7 +182,7 @@ def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
     assert tried(pool, mutant, [])["verdict"] == "survived"
 
 
-def test_a_law_kills_what_no_test_notices(pool: Pool) -> None:
+def test_an_invariant_kills_what_no_test_notices(pool: Pool) -> None:
     mutant = ALL["producing:_reserve:sum_changed:2"]
 
     answer = tried(pool, mutant, [("settling", 60.0)])

@@ -330,25 +330,25 @@ def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
 
 
 @slow
-def test_every_clause_is_in_its_chapter_word_for_word(whole):
-    for clause in clauses():
-        page = parsed(whole / f"{clause.page}.html")
+def test_every_rule_is_in_its_chapter_word_for_word(whole):
+    for spec_rule in clauses():
+        page = parsed(whole / f"{spec_rule.page}.html")
         plain = str.maketrans("", "", "`* \n")
 
-        assert clause.id in page.ids
-        why = re.sub(r"(?m)^(?:-|\d+\.) ", "", clause.why)  # the browser draws a list's marks
+        assert spec_rule.id in page.ids
+        why = re.sub(r"(?m)^(?:-|\d+\.) ", "", spec_rule.why)  # the browser draws a list's marks
         why = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1", why)  # and only the words of a link
-        assert (clause.sentence + why).translate(plain) in page.words.translate(plain)
+        assert (spec_rule.sentence + why).translate(plain) in page.words.translate(plain)
 
 
 @slow
 def test_the_first_page_of_the_target_has_the_anchor_of_each_of_its_rules(whole):
     page = parsed(whole / "target.html")
 
-    for clause in clauses():
-        if clause.chapter == "target":
-            assert clause.id in page.ids
-            assert f"{clause.page}.html#{clause.id}" in page.links
+    for spec_rule in clauses():
+        if spec_rule.chapter == "target":
+            assert spec_rule.id in page.ids
+            assert f"{spec_rule.page}.html#{spec_rule.id}" in page.links
 
 
 @slow
@@ -381,7 +381,7 @@ def test_the_lessons_are_one_link_from_the_front_page(whole):
 
 
 @slow
-def test_the_tests_of_its_chapter_are_first_beside_a_clause(of_checkout):
+def test_the_tests_of_its_chapter_are_first_beside_a_rule(of_checkout):
     beside = (of_checkout / "rolling.html").read_text().partition('id="ROL-6"')[2]
 
     assert beside.partition('href="source/tests/')[2].startswith(
@@ -397,7 +397,7 @@ def test_results_have_a_page_only_if_they_are_given(whole, of_checkout):
 
 
 @slow
-def test_results_of_implementations_are_listed_clause_by_clause(tmp_path):
+def test_results_of_implementations_are_listed_rule_by_rule(tmp_path):
     run = ["conform", "run", "--walks", "0", "--only", "roll-*"]
     good, bad = tmp_path / "good.jsonl", tmp_path / "bad.jsonl"
     wrong = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--wrong", "D02"]
@@ -481,7 +481,7 @@ def test_the_search_and_old_addresses_work_from_a_disk(page, whole):
 
 
 @slow
-def test_a_clause_leads_to_its_code_its_invariant_and_its_counterexample(page):
+def test_a_rule_leads_to_its_code_its_invariant_and_its_counterexample(page):
     page.set_viewport_size({"width": 1400, "height": 900})
     for words, line in (
         ("record_seal", "def record_seal("),

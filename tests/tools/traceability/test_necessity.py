@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
@@ -36,13 +36,13 @@ from malachi_model.checker.tools.traceability.necessity_report import (
 )
 
 SMALL = 2_000
-"""Worlds of fewer states are tried at each run of the tests; the command tries all."""
+"""Scopes of fewer states are tried at each run of the tests; the command tries all."""
 SAMPLE = [each for each in read_entries().values() if each.change and each.states < SMALL]
 
 
-def listed(law: str) -> Necessity:
-    """What is listed for a law."""
-    return read_entries()[law]
+def listed(invariant: str) -> Necessity:
+    """What is listed for an invariant."""
+    return read_entries()[invariant]
 
 
 def test_every_invariant_has_a_defect_that_only_it_catches_or_a_reason_to_stay() -> None:
@@ -50,9 +50,9 @@ def test_every_invariant_has_a_defect_that_only_it_catches_or_a_reason_to_stay()
 
 
 def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
-    """What only looks true, what the prover alone asks, and the laws of FenceCore."""
-    standing = {each.law: each.why for each in exemptions()}
-    broken = {finding.law for finding in FINDINGS}
+    """What only looks true, what the prover alone asks, and the invariants of FenceCore."""
+    standing = {each.invariant: each.why for each in exemptions()}
+    broken = {finding.invariant for finding in FINDINGS}
 
     assert not standing.keys() & read_entries().keys()
     assert (
@@ -65,8 +65,10 @@ def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }
-    assert {law for law, why in standing.items() if why == TEMPTING} <= broken
-    assert {law for law, why in standing.items() if why == PROVED} <= set(invariant_names())
+    assert {invariant for invariant, why in standing.items() if why == TEMPTING} <= broken
+    assert {invariant for invariant, why in standing.items() if why == PROVED} <= set(
+        invariant_names()
+    )
 
 
 def test_the_command_says_why_an_invariant_is_exempt(
@@ -82,7 +84,9 @@ def test_the_command_says_why_an_invariant_is_exempt(
 
 def test_the_necessity_file_is_in_its_canonical_format() -> None:
     in_order = [
-        listed(law.name) for law in required_invariants() if listed(law.name).states != UNCOUNTED
+        listed(invariant.name)
+        for invariant in required_invariants()
+        if listed(invariant.name).states != UNCOUNTED
     ]
 
     assert PAGE.read_text("utf-8") == format_entries(in_order)
@@ -90,7 +94,7 @@ def test_the_necessity_file_is_in_its_canonical_format() -> None:
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=6)
-@pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
+@pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.invariant)
 def test_each_listed_defect_is_caught_by_its_invariant_alone(entry: Necessity) -> None:
     assert list(check_entry(entry).problems()) == []
 
@@ -103,13 +107,13 @@ def test_most_invariants_catch_a_defect_that_no_other_does() -> None:
 
 def test_each_reason_to_keep_an_invariant_has_at_least_40_characters() -> None:
     assert [
-        each.law for each in read_entries().values() if each.stays and len(each.stays) < 40
+        each.invariant for each in read_entries().values() if each.stays and len(each.stays) < 40
     ] == []
 
 
 def test_a_defect_caught_by_two_invariants_shows_neither_to_be_necessary() -> None:
     """D50 takes a record in a retired range, and the control plane lists a head of it."""
-    assert find_entry(FAULTS["D50"], "split") is None
+    assert find_entry(DEFECTS_BY_NAME["D50"], "split") is None
 
 
 def test_a_wrong_necessity_entry_is_reported(golden) -> None:
@@ -144,7 +148,7 @@ def test_numbered_defects_and_small_scopes_are_preferred_as_evidence() -> None:
 def test_the_command_runs_the_defect_that_only_the_named_invariant_catches(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    code = run(["defects", "--only", SAMPLE[0].law])
+    code = run(["defects", "--only", SAMPLE[0].invariant])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
@@ -157,7 +161,7 @@ def test_the_command_says_why_an_invariant_without_its_own_defect_is_kept(
 ) -> None:
     staying = next(each for each in read_entries().values() if each.stays)
 
-    code = run(["defects", "--only", staying.law, "--format", "json"])
+    code = run(["defects", "--only", staying.invariant, "--format", "json"])
 
     (row,) = json.loads(capsys.readouterr().out)["only"]
     assert code == Exit.NOTHING

@@ -23,7 +23,7 @@ def kept() -> tuple[Guarantee, ...]:
 @pytest.mark.slow
 def test_every_property_is_covered_by_checks(kept: tuple[Guarantee, ...]) -> None:
     assert [each.name for each in kept] == list(properties())
-    assert [hole for each in kept for hole in each.coverage_gaps()] == []
+    assert [gap for each in kept for gap in each.coverage_gaps()] == []
 
 
 def test_the_liveness_properties_have_inevitability_checks(kept: tuple[Guarantee, ...]) -> None:
@@ -42,10 +42,10 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], 
 
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
     """[RDG-4] A hole is stepped over: its replies are pinned by tests alone."""
-    (holes,) = (each for each in kept if each.name == "S19")
+    (gaps,) = (each for each in kept if each.name == "S19")
 
-    assert holes.kinds == ("pinned",)
-    assert holes.by["pinned"][0] in as_text([holes])
+    assert gaps.kinds == ("pinned",)
+    assert gaps.by["pinned"][0] in as_text([gaps])
 
 
 @pytest.mark.slow

@@ -30,7 +30,7 @@ from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFin
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.target.target_defects import TargetResult
-from malachi_model.checker.search.report import LawReport, Report, Trace
+from malachi_model.checker.search.report import InvariantReport, Report, Trace
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import (
     code_block,
@@ -140,8 +140,10 @@ def junit_report(results: Results) -> str:
         if report.missed_goals and (reason := check_report.why_undetermined(report)):
             ends = ends or [Skipped(reason)]
         size = junit_case(AS_RECORDED, scope.name, *ends, seconds=report.seconds)
-        laws = (_invariant_test(scope, report, law, results) for law in report.laws)
-        suites[scope.name] = [*laws, size]
+        invariants = (
+            _invariant_test(scope, report, invariant, results) for invariant in report.laws
+        )
+        suites[scope.name] = [*invariants, size]
     for kind in ("defects", "findings") if expected is not None else ():
         suites[kind] = []
         for each in getattr(expected, kind).caught:
@@ -179,21 +181,23 @@ def _edits_text(edits: Sequence[Edit]) -> str:
     return edits_sentence(edits) if edits else ""
 
 
-def _invariant_test(scope: Scope, report: Report, law: LawReport, results: Results) -> TestCase:
+def _invariant_test(
+    scope: Scope, report: Report, invariant: InvariantReport, results: Results
+) -> TestCase:
     """Return the JUnit test case for one invariant in one scope: passed, failed or skipped."""
-    case, trace = junit_case(f"{law.name} [{law.clause}]", scope.name), report.trace
-    if law.verdict == "broken":
+    case, trace = junit_case(f"{invariant.name} [{invariant.clause}]", scope.name), report.trace
+    if invariant.verdict == "broken":
         text = ""
-        if trace and trace.law.name == law.name:
+        if trace and trace.law.name == invariant.name:
             text = _run_text(scope, trace, results.searched, results.failure)
         text = f"{text}\n{_edits_text(results.edits)}".strip()
-        case.result = [junit_failure(law.sentence, law.clause, text)]
-    elif law.verdict == "unfinished":
+        case.result = [junit_failure(invariant.sentence, invariant.clause, text)]
+    elif invariant.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
     elif (reason := check_report.why_undetermined(report)) is not None:
         case.result = [Skipped(f"the scope shows nothing: {reason}")]
-    elif law.but_for:
-        case.system_out = f"holds except for {', '.join(law.but_for)}"
+    elif invariant.but_for:
+        case.system_out = f"holds except for {', '.join(invariant.but_for)}"
     return case
 
 
@@ -219,8 +223,10 @@ def markdown_summary(results: Results) -> Iterator[str]:
     yield from ("", ci_formats.markdown_verdict(results.conclusion), "")
     caveat = check_report.sampled_phrase(searched)
     yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}{caveat}."
-    laws = {name for _, report in searched for name in check_report.applied_invariants(report)}
-    yield f"{counted(len(laws), 'invariant')} applied."
+    invariants = {
+        name for _, report in searched for name in check_report.applied_invariants(report)
+    }
+    yield f"{counted(len(invariants), 'invariant')} applied."
     if edits:
         yield from ("", escape(edits_sentence(edits)))
     yield from _edit_section(results.edit_check)
@@ -251,13 +257,13 @@ def markdown_summary(results: Results) -> Iterator[str]:
 
 def _violation_section(broken: check_report.BrokenInvariant, results: Results) -> Iterator[str]:
     """Yield the part of the summary on one broken invariant."""
-    law, scope = broken.law, broken.scope
+    invariant, scope = broken.invariant, broken.scope
     text = _run_text(scope, broken.trace, results.searched, results.failure)
-    yield from ("", f"### {escape(law.name)} \\[{law.clause}\\]", "")
+    yield from ("", f"### {escape(invariant.name)} \\[{invariant.clause}\\]", "")
     if _shows_failure(scope, results.searched, results.failure):
-        yield escape(_rule_sentence(law))  # the text has the harm, with its own step numbers
+        yield escape(_rule_sentence(invariant))  # the text has the harm, with its own step numbers
     else:
-        yield escape(f"{_rule_sentence(law)} Harm: {describe_harm(scope, broken.trace)}")
+        yield escape(f"{_rule_sentence(invariant)} Harm: {describe_harm(scope, broken.trace)}")
     yield from ("", "\n".join(code_block(text)))
 
 
@@ -322,15 +328,19 @@ def _errors(
     searched: Searched, edits: Sequence[Edit], change: str, failure: Sequence[str]
 ) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the text and properties of an error at the likeliest edit, and for each invariant."""
-    broken_laws = check_report.broken_invariants(searched)
+    broken_invariants = check_report.broken_invariants(searched)
     for edit in edits[:1]:
-        effects = [f"{each.law.name} is broken: {each.scope.command}" for each in broken_laws]
+        effects = [
+            f"{each.invariant.name} is broken: {each.scope.command}" for each in broken_invariants
+        ]
         effect = effects[0] if effects else change
         said = f"{effect}\n{edits_sentence(edits)}"
         yield said, {"file": edit.path, "line": edit.line, "title": f"Edited: {edit.name}"}
-    for broken in broken_laws:
-        law = broken.law
-        place = next(iter(implementers(law.clause)), None) or place_of_invariant(law.name)
+    for broken in broken_invariants:
+        invariant = broken.invariant
+        place = next(iter(implementers(invariant.clause)), None) or place_of_invariant(
+            invariant.name
+        )
         where = {} if place is None else {"file": place.file, "line": place.line}
         if broken.scope.is_target or _shows_failure(broken.scope, searched, failure):
             run = _run_text(broken.scope, broken.trace, searched, failure)
@@ -338,10 +348,12 @@ def _errors(
             told = replay_steps(broken.scope.build(), broken.trace)
             steps = (f"{number}. {step.label}" for number, step in enumerate(told, 1))
             run = f"{'; '.join(steps)}\n{broken.scope.command}"
-        said = f"{_rule_sentence(law)}\n{run}\n{_edits_text(edits)}"
-        yield said.strip(), {**where, "title": f"{law.clause}: {law.name}"}
+        said = f"{_rule_sentence(invariant)}\n{run}\n{_edits_text(edits)}"
+        yield said.strip(), {**where, "title": f"{invariant.clause}: {invariant.name}"}
 
 
-def _rule_sentence(law: LawReport) -> str:
-    """Return the sentence of an invariant's clause, or else the invariant's own."""
-    return next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
+def _rule_sentence(invariant: InvariantReport) -> str:
+    """Return the sentence of an invariant's rule, or else the invariant's own."""
+    return next(
+        (each.sentence for each in clauses() if each.id == invariant.clause), invariant.sentence
+    )

@@ -57,7 +57,7 @@ def unfinished(name: str, reason: str) -> Untested:
 
 def short_name(scope_name: str) -> str:
     """Return what the verdict calls a scope. The name of a single run lists all of its steps."""
-    return "the script" if parse_name(scope_name).world == RUN else scope_name
+    return "the script" if parse_name(scope_name).base == RUN else scope_name
 
 
 def _violations(run: CheckState) -> Iterator[Failed]:
@@ -66,7 +66,7 @@ def _violations(run: CheckState) -> Iterator[Failed]:
         for name in dict.fromkeys([broken.scope.name, *broken.scopes]):
             is_random = failed_run is not None and name == failed_run.scope.name
             subject = "the random runs" if is_random else short_name(name)
-            yield Failed(subject, f"a run violates {broken.law.name}", "broken")
+            yield Failed(subject, f"a run violates {broken.invariant.name}", "broken")
     for name, analyses in run.seen.items():
         if analyses.complaints:
             reason = "the rules or the invariants are not deterministic"

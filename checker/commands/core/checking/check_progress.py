@@ -115,7 +115,7 @@ class CheckProgress:
         protocol = run.campaigns.protocol_of(sample)
         part = self._part(protocol)
         part.is_whole &= tally.failing is None and tally.runs == len(sample.seeds)
-        part.has_known_bugs |= bool(tally.holes)
+        part.has_known_bugs |= bool(tally.bugs)
         self._done["random run"] += tally.runs
         self._note(run, protocol, sample, is_cached=sample in run.searches.cached_samples)
 

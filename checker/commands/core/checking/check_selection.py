@@ -93,18 +93,23 @@ def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
     return naming.parse_name(scope.name).repairs <= {*repairs}
 
 
-def without_invariants(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes without the named invariants. Raises an error for an unknown name."""
-    from malachi_model.checker.model.malachi.defects.seeding import build_skipping, law_names_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.defects.seeding import (  # noqa: PLC0415 - slow to import
+        build_skipping,
+        invariant_names_of,
+    )
     from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
     known = set(all_invariants())
-    if not known.issuperset(laws):
-        known.update(*(law_names_of(scope.build()) for scope in scopes))
-    for law in laws:
-        if law not in known:
-            raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
+    if not known.issuperset(invariants):
+        known.update(*(invariant_names_of(scope.build()) for scope in scopes))
+    for invariant in invariants:
+        if invariant not in known:
+            raise unknown_name(
+                "invariant", invariant, sorted(known), "malachi-model check SCOPE -v"
+            )
     return tuple(
-        replace(scope, build=partial(build_skipping, scope.build, laws), without=laws)
+        replace(scope, build=partial(build_skipping, scope.build, invariants), without=invariants)
         for scope in scopes
     )

@@ -9,7 +9,7 @@ from malachi_model.checker.commands.core.shared.check_report import (
     why_undetermined,
 )
 from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.counts import added_harm
@@ -31,22 +31,24 @@ LOSSES = frozenset(
 )
 """The invariants that break only if an acknowledged record is lost, or hidden from consumers."""
 
-Breaches = set[tuple[str, str]]
-"""Known violations, as pairs of an invariant and the hole or finding that breaks it."""
+Violations = set[tuple[str, str]]
+"""Known violations, as pairs of an invariant and the bug or finding that breaks it."""
 
 
-def known_violations(searched: Searched, expected: "DefectsAndFindings | None" = None) -> Breaches:
+def known_violations(
+    searched: Searched, expected: "DefectsAndFindings | None" = None
+) -> Violations:
     """Return the known violations that occurred in the scopes, or in the searches for findings."""
-    laws = (law for _, report in searched for law in report.laws)
-    found = {(law.name, name) for law in laws for name in law.but_for}
+    invariants = (invariant for _, report in searched for invariant in report.laws)
+    found = {(invariant.name, name) for invariant in invariants for name in invariant.but_for}
     findings = () if expected is None else expected.findings.caught
     return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
 
 
-def holes_causing(breaches: Breaches) -> list[Hole]:
-    """Return the holes that cause some of these violations, the most important first."""
-    names = {name for _, name in breaches}
-    return [hole for hole in CAUSES if names & {hole.name, *hole.variants}]
+def bugs_causing(violations: Violations) -> list[ProtocolBug]:
+    """Return the bugs that cause some of these violations, the most important first."""
+    names = {name for _, name in violations}
+    return [bug for bug in PROTOCOL_BUGS if names & {bug.name, *bug.variants}]
 
 
 def pass_claim(*, has_known_bugs: bool) -> str:
@@ -84,15 +86,15 @@ def protocol_lines(
     older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
     repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
     others = [each for each in older if parse_name(each[0].name).repairs != REPAIRS.keys()]
-    if holes_causing(breaches := known_violations(others, expected)):
+    if bugs_causing(violations := known_violations(others, expected)):
         is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
         which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
         if {protocol_of(scope) for scope, _ in others} == {TODAY}:
             which = f"The {TODAY.adjective} protocol"
         yield f"{which} violates invariants, but only because of its known bugs."
-        if holes_causing(losses(breaches)):
+        if bugs_causing(losses(violations)):
             yield "Some of these bugs lose acknowledged records, or hide them from consumers."
-    if left := holes_causing(known_violations(repaired)):
+    if left := bugs_causing(known_violations(repaired)):
         yield names_line(
             "The repaired protocol still has known bugs: ", [each.name for each in left]
         )
@@ -119,25 +121,25 @@ def _target_lines(searched: Searched) -> Iterator[str]:
 
 
 def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
-    """Yield the commands that say more about the holes, if one occurred."""
-    breaches = known_violations(searched, expected)
-    if not (holes := holes_causing(losses(breaches)) or holes_causing(breaches)):
+    """Yield the commands that say more about the bugs, if one occurred."""
+    violations = known_violations(searched, expected)
+    if not (protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations)):
         return
     from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
 
-    names, variants = {name for _, name in breaches}, holes[0].variants
+    names, variants = {name for _, name in violations}, protocol_bugs[0].variants
     example = next((each for each in variants if each in names), next(iter(variants)))
     yield f"{f'The {len(BUGS)} known bugs of Malachi:':<32}malachi-model findings"
     yield f"A counterexample for one bug:   malachi-model explain {example}"
 
 
-def losses(breaches: Breaches) -> Breaches:
+def losses(violations: Violations) -> Violations:
     """Return the violations in which an acknowledged record is lost or hidden."""
-    return {(law, name) for law, name in breaches if law in LOSSES}
+    return {(invariant, name) for invariant, name in violations if invariant in LOSSES}
 
 
 def added_harm_lines(searched: Searched, *, is_whole: bool) -> Iterator[str]:
-    """Yield a warning if known holes excuse more violations than on record, and where they do."""
+    """Yield a warning if known bugs excuse more violations than on record, and where they do."""
     found = [f"  {it.name}: {said}" for it, report in searched for said in added_harm(it, report)]
     if not found:
         return

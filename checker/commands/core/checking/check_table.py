@@ -89,7 +89,7 @@ def rows_of(run: CheckState) -> Iterator[Row]:
         result = result_of(
             searched,
             are_runs_whole=not is_cut_short and runs == sum(len(it.seeds) for it in campaigns),
-            has_known_bugs=any(tally.holes for tally in tallies),
+            has_known_bugs=any(tally.bugs for tally in tallies),
         )
         if any(tally.failing is not None for tally in tallies):
             result = VIOLATED

@@ -91,7 +91,7 @@ def _title(protocols: Sequence[Protocol]) -> str:
 
 
 def _has_known_bugs(run: CheckState) -> bool:
-    in_runs = any(sampled.tally.holes for sampled in run.campaigns.results)
+    in_runs = any(sampled.tally.bugs for sampled in run.campaigns.results)
     in_searches = bool(check_summary.known_violations(run.reports, run.expected))
     return in_runs or in_searches or run.may_hide_known_bugs
 
@@ -101,7 +101,7 @@ def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterato
         yield "This checks a model, not Malachi's code."
     yield f"Larger clusters were {'only sampled' if run.campaigns.results else 'not tried'}."
     if any(scope.file for scope in run.scopes):
-        total = len({law.name for _, report in run.reports for law in report.laws})
+        total = len({invariant.name for _, report in run.reports for invariant in report.laws})
         if run.invariants < total:
             yield f"Only {run.invariants} of {total} invariants applied; `-v` shows which."
     if sampled := sorted({part for _, report in run.reports for part in report.sampled}):

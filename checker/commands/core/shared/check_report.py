@@ -31,7 +31,7 @@ from malachi_model.checker.report.malachi.runs.known_causes import findings_show
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.audit import AuditError
-from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
+from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.edits import Edit
@@ -77,7 +77,9 @@ def recorded_mismatch(scope: Scope, report: Report) -> str | None:
 
 def applied_invariants(report: Report) -> set[str]:
     """Return the names of a report's invariants, except those that are known never to apply."""
-    return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
+    return {
+        invariant.name for invariant in report.laws if invariant.met != 0 and invariant.cases != 0
+    }
 
 
 def why_undetermined(report: Report) -> str | None:
@@ -113,7 +115,7 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
     each rule. Those misses are still shown, but only a broken invariant fails the search.
     A missed goal that the scope needs leaves it undecided.
     """
-    fails = any(law.verdict == "broken" for law in report.laws)
+    fails = any(invariant.verdict == "broken" for invariant in report.laws)
     if scope.size is not None or fails or report.verdict != "broken":
         return report
     missed = (goal.name for goal in report.goals if scope.needs_its_goals and not goal.reached)
@@ -121,17 +123,18 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
 
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield the result of each invariant and goal, then the holes and unexpected rule results."""
+    """Yield the result of each invariant and goal, then the bugs and unexpected rule results."""
     applied = applied_invariants(report)
-    for law in report.laws:
+    for invariant in report.laws:
         # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
-        is_vacuous = law.verdict == "holds" and law.name not in applied
-        word = "not tested" if is_vacuous else with_findings(law.verdict, law.but_for)
+        is_vacuous = invariant.verdict == "holds" and invariant.name not in applied
+        word = "not tested" if is_vacuous else with_findings(invariant.verdict, invariant.but_for)
         yield (
-            f"{word:<10} [{law.clause}] {law.name}{cases_note(law)}{precondition_note(scope, law)}"
+            f"{word:<10} [{invariant.clause}] {invariant.name}{cases_note(invariant)}"
+            f"{precondition_note(scope, invariant)}"
         )
-    for hole, times in report.known:
-        yield f"{'tolerated':<10} the known bug {hole}: {counted(times, 'step')} with a violation"
+    for bug, times in report.known:
+        yield f"{'tolerated':<10} the known bug {bug}: {counted(times, 'step')} with a violation"
     for goal in report.goals:
         yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{states_phrase(goal)}"
     for name in report.dead_rules:
@@ -145,22 +148,22 @@ def with_findings(verdict: str, findings: Sequence[str]) -> str:
     return f"holds except for {', '.join(findings)}" if findings and verdict == "holds" else verdict
 
 
-def cases_note(law: LawReport) -> str:
+def cases_note(invariant: InvariantReport) -> str:
     """Return `: N cases` for how often an invariant was checked; "" if that was not counted."""
-    return "" if law.cases is None else f": {counted(law.cases, 'case')}"
+    return "" if invariant.cases is None else f": {counted(invariant.cases, 'case')}"
 
 
-def precondition_note(scope: Scope, law: LawReport) -> str:
+def precondition_note(scope: Scope, invariant: InvariantReport) -> str:
     """Return a phrase on how often an invariant's precondition held, or why it never did."""
-    if law.met is None:
+    if invariant.met is None:
         return ""
-    if law.met == 0:
-        reason = why_vacuous(scope.name, law.name) or why_never_met(law.name)
+    if invariant.met == 0:
+        reason = why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)
         return f"; its precondition never holds here{reason and f': {reason}'}"
-    number = f"{'' if law.is_all else 'at least '}{law.met:,}"
+    number = f"{'' if invariant.is_all else 'at least '}{invariant.met:,}"
     return (
         f"; its precondition holds in {number}"
-        if law.cases is not None
+        if invariant.cases is not None
         else f": required in {number} states"
     )
 
@@ -173,8 +176,8 @@ def states_phrase(goal: GoalReport) -> str:
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how many invariants hold and goals are reached, then a line per problem or hole."""
-    held = sum(law.verdict == "holds" for law in report.laws)
+    """Yield how many invariants hold and goals are reached, then a line per problem or bug."""
+    held = sum(invariant.verdict == "holds" for invariant in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
     felt = f"; bounds hit: {', '.join(hit)}" if hit else ""
@@ -210,7 +213,7 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         "depth": report.depth,
         "seconds": round(report.seconds, 3),
         "engine": report.engine,
-        "laws": [invariant_json(scope, law) for law in report.laws],
+        "laws": [invariant_json(scope, invariant) for invariant in report.laws],
         "goals": [goal_json(goal) for goal in report.goals],
         "bounds": [asdict(bound) for bound in report.bounds],
         "dead_rules": list(report.dead_rules),
@@ -233,16 +236,24 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
     return content
 
 
-def invariant_json(scope: Scope, law: LawReport) -> dict[str, object]:
+def invariant_json(scope: Scope, invariant: InvariantReport) -> dict[str, object]:
     """Return the JSON report entry for one invariant."""
-    content: dict[str, object] = {"name": law.name, "clause": law.clause, "verdict": law.verdict}
-    if law.but_for:
-        content["but_for"] = list(law.but_for)
-    if law.cases is not None:
-        content["cases"] = law.cases
-    if law.met is not None:
-        content |= {"met": law.met, "is_all_met": law.is_all}
-    reason = why_vacuous(scope.name, law.name) or why_never_met(law.name) if law.met == 0 else ""
+    content: dict[str, object] = {
+        "name": invariant.name,
+        "clause": invariant.clause,
+        "verdict": invariant.verdict,
+    }
+    if invariant.but_for:
+        content["but_for"] = list(invariant.but_for)
+    if invariant.cases is not None:
+        content["cases"] = invariant.cases
+    if invariant.met is not None:
+        content |= {"met": invariant.met, "is_all_met": invariant.is_all}
+    reason = (
+        why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)
+        if invariant.met == 0
+        else ""
+    )
     return content | {"idle": reason} if reason else content
 
 
@@ -313,7 +324,7 @@ Searched = Sequence[tuple[Scope, Report]]
 class BrokenInvariant:
     """A broken invariant, and the scope with its shortest counterexample."""
 
-    law: LawReport
+    invariant: InvariantReport
     scope: Scope
     trace: Trace
     scopes: tuple[str, ...]
@@ -327,13 +338,13 @@ def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
         if report.trace is not None:
             place = (len(report.trace.moves), index, scope, report.trace)
             found.setdefault(report.trace.law.name, []).append(place)
-    laws = []
+    invariants = []
     for places in found.values():
         _, _, scope, trace = min(places, key=lambda each: each[:2])
-        laws.append(
+        invariants.append(
             BrokenInvariant(trace.law, scope, trace, tuple(each[2].name for each in places))
         )
-    return tuple(sorted(laws, key=_sort_key))
+    return tuple(sorted(invariants, key=_sort_key))
 
 
 def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
@@ -344,11 +355,11 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
     if broken.scope.is_target:
         from malachi_model.checker.model.target.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
 
-        return True, rank_of(broken.law.name), len(broken.trace.moves)
-    module = getattr(laws_read().get(broken.law.name), "__module__", "")
+        return True, rank_of(broken.invariant.name), len(broken.trace.moves)
+    module = getattr(laws_read().get(broken.invariant.name), "__module__", "")
     return (
         not module.endswith(".laws.harm"),
-        severity_of(broken.law.clause),
+        severity_of(broken.invariant.clause),
         len(broken.trace.moves),
     )
 
@@ -424,19 +435,21 @@ def failure_lines(
     With `is_whole`, a long run is printed with all that each step changes. The run of a script is
     shrunk, unless the user has named that very run (`is_named`).
     """
-    laws = broken_invariants(searched)
-    if not laws:
+    invariants = broken_invariants(searched)
+    if not invariants:
         return
-    first, *others = laws
+    first, *others = invariants
     shown = others if len(others) <= MOST + 1 else others[:MOST]
     for each in shown:
-        yield names_line(f"also violated: {each.law.name} [{each.law.clause}] in ", each.scopes)
+        yield names_line(
+            f"also violated: {each.invariant.name} [{each.invariant.clause}] in ", each.scopes
+        )
     if len(shown) < len(others):
         yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
     if first.scope.is_target and (story := _target_story_lines(first, is_named=is_named)):
         yield from story
         return
-    law, scope, trace, source = first.law, first.scope, first.trace, ""
+    invariant, scope, trace, source = first.invariant, first.scope, first.trace, ""
     if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.malachi.runs.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
 
@@ -450,21 +463,23 @@ def failure_lines(
     which = " to the most harmful one" if others else ""
     # The harm of a broken rule may need the acts that shrinking has removed.
     harmful = (
-        (first.scope, first.trace) if source and law.name not in INVARIANTS else (scope, trace)
+        (first.scope, first.trace)
+        if source and invariant.name not in INVARIANTS
+        else (scope, trace)
     )
     harm = describe_harm(*harmful, is_edited=effect is not None)
     heading = heading_line(scope, trace, which, source)
     yield from ("", *told.lines(harm, heading, is_whole=is_whole), "")
-    yield from broken_lines(scope, law, harm)
+    yield from broken_lines(scope, invariant, harm)
     if earlier := scope.without[len(first.scope.without) :]:
         yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
-    yield from () if effect else known_finding_hint(scope, law.name)
-    yield from _experiment_lines(scope, law.name)
+    yield from () if effect else known_finding_hint(scope, invariant.name)
+    yield from _experiment_lines(scope, invariant.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
-        yield f"To see which other invariants are violated, add --without {law.name}"
+        yield f"To see which other invariants are violated, add --without {invariant.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
@@ -484,21 +499,21 @@ def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]
     """Return the report on a counterexample of the target, or nothing if it has no story."""
     from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
 
-    law, scope = broken.law, broken.scope
+    invariant, scope = broken.invariant, broken.scope
     if (told := story_in_scope(scope, broken.trace, is_named=is_named)) is None:
         return []
     story, harm = told
-    lines = ["", *story, "", *broken_lines(scope, law, harm)]
+    lines = ["", *story, "", *broken_lines(scope, invariant, harm)]
     if more := [name for name in broken.scopes if name != scope.name]:
         lines.append(names_line("  Also in: ", more))
     lines += edit_lines(edits.edited_definitions())
     if not scope.again:
-        lines.append(f"To see which other invariants are violated, add --without {law.name}")
+        lines.append(f"To see which other invariants are violated, add --without {invariant.name}")
     return [*lines, f"See it again: {scope.command}"]
 
 
 def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
-    """Yield why a known hole does not excuse a run in which it is open, if that is the case."""
+    """Yield why a known bug does not excuse a run in which it is open, if that is the case."""
     if not scope.is_one_run:
         return
     from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
@@ -510,9 +525,9 @@ def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
     assert report.trace is not None, "an invariant is violated"
-    law = report.trace.law
+    invariant = report.trace.law
     yield from story_of_scope(scope, report.trace).step_lines(is_whole=False)
-    yield f"This violates {law.name} [{law.clause}]. See it again: {scope.command}"
+    yield f"This violates {invariant.name} [{invariant.clause}]. See it again: {scope.command}"
 
 
 def edit_lines(edited: Sequence[Edit], first: Collection[str] = ()) -> Iterator[str]:
@@ -535,11 +550,11 @@ def table_rows(searched: Searched) -> Iterator[str]:
     width = max((len(scope.name) for scope, _ in searched), default=0)
     for scope, report in searched:
         size = f"{report.states:>11,} states, depth {report.depth:>2}"
-        laws = counted(len(report.laws), "invariant")
-        laws = laws if report.trace is None else report.trace.law.name
+        invariants = counted(len(report.laws), "invariant")
+        invariants = invariants if report.trace is None else report.trace.law.name
         word = display_verdict(scope, report)
         named = f"{scope.name:<{width}}  {scope.mode or '':<13}"
-        yield f"{named}{size}  {format_duration(report):>7}  {word}: {laws}{report.caveat}"
+        yield f"{named}{size}  {format_duration(report):>7}  {word}: {invariants}{report.caveat}"
 
 
 def format_duration(report: Report) -> str:
@@ -590,7 +605,7 @@ def detail_lines(
         yield f"  within these bounds: {', '.join(missed)}; -v lists them"
 
 
-def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
+def known_finding_hint(scope: Scope, invariant: str) -> Iterator[str]:
     """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
@@ -599,7 +614,9 @@ def known_finding_hint(scope: Scope, law: str) -> Iterator[str]:
         return
     from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS  # noqa: PLC0415 - slow to import
 
-    if names := findings_shown_by(scope) or [each.name for each in FINDINGS if each.law == law]:
+    if names := findings_shown_by(scope) or [
+        each.name for each in FINDINGS if each.invariant == invariant
+    ]:
         yield names_line(
             "  This may be a known counterexample (`malachi-model explain ID`): ", names
         )

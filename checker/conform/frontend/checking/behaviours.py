@@ -22,7 +22,7 @@ from functools import cache
 from itertools import permutations
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_clauses
+from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
 from malachi_model.checker.conform.frontend.checking.variants import (
     NONE,
     Repairs,
@@ -65,7 +65,7 @@ ORDERS = 120
 """How many orders of a call's ranges are tried at most; 120 covers five ranges."""
 
 
-Holes = frozenset[tuple[str, bool]]
+BugStates = frozenset[tuple[str, bool]]
 """A set of pairs: the name of a counterexample, and whether its bug is closed."""
 Choices = frozenset[tuple[object, bool]]
 """A set of pairs: a reading that is all or nothing, and whether the frontend follows it."""
@@ -87,7 +87,7 @@ class Behaviour(NamedTuple):
     exchanges: tuple[environment.RoundTrip, ...]
     reply: object
     front: Frontend
-    holes: Holes = frozenset()
+    bugs: BugStates = frozenset()
     """The bugs of the documented protocol that this behaviour shows to be open or closed."""
     brought: tuple[AppliedCommand, ...] = ()
     choices: Choices = frozenset()
@@ -104,8 +104,8 @@ class PredictionEffects(environment.Environment):
         after, reply = super().command(view, command)
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
-        if self.world.mode == "raft" and answer.view == "apply":
-            applied = AppliedCommand(self.world.authority, view, command, reply, after)
+        if self.backend.mode == "raft" and answer.view == "apply":
+            applied = AppliedCommand(self.backend.authority, view, command, reply, after)
             self.brought = (*self.brought, applied)
         return after, reply
 
@@ -132,10 +132,10 @@ def run_on_reference(
     faults: tuple[environment.Injected, ...],
     now: Millis,
     frontend: Frontend,
-    world: Backend,
+    backend: Backend,
 ) -> Behaviour:
     """Run a call on the reference, and return its effects, its reply and the new frontend."""
-    effects = PredictionEffects(world, faults, now)
+    effects = PredictionEffects(backend, faults, now)
     return effects.behaviour(operation, *operation.run(frontend, args, effects))
 
 
@@ -143,13 +143,13 @@ WAYS: Memoized[Behaviour] = Memoized(run_on_reference)
 """Runs a call on the reference with caching: once for each state and environment."""
 
 
-def predict(call: CallInput, frontend: Frontend, world: Backend) -> Behaviour:
+def predict(call: CallInput, frontend: Frontend, backend: Backend) -> Behaviour:
     """Return what the reference does in a call (requests, reply, new state), with caching."""
-    return WAYS(*call, frontend, world)
+    return WAYS(*call, frontend, backend)
 
 
 def behaviours_in_other_orders(
-    call: CallInput, frontend: Frontend, world: Backend, repairs: Repairs = NONE
+    call: CallInput, frontend: Frontend, backend: Backend, repairs: Repairs = NONE
 ) -> Iterator[Behaviour]:
     """Yield the behaviours of a produce or a heal in up to `ORDERS` other orders of its items."""
     grouped = call.operation.grouped
@@ -165,9 +165,9 @@ def behaviours_in_other_orders(
             # The first order with the usual implementation is the reference's own behaviour.
             if tried > 0 or run is not grouped.run:
                 ordered = operation_in_order(call.operation.name, order, run)
-                for variant in call_variants(ordered.name, repairs, frontend, call.args, world):
+                for variant in call_variants(ordered.name, repairs, frontend, call.args, backend):
                     yield run_on_reference(
-                        *call._replace(operation=with_variant(ordered, variant)), frontend, world
+                        *call._replace(operation=with_variant(ordered, variant)), frontend, backend
                     )
 
 
@@ -249,7 +249,11 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
     A fix that cannot be observed in a frontend alone, or is harmful there, yields nothing.
     """
     remedy = finding.remedy
-    if remedy is None or remedy.is_harmful_alone or unobserved_clauses().keys() >= {*remedy.amends}:
+    if (
+        remedy is None
+        or remedy.is_harmful_alone
+        or unobserved_spec_rules().keys() >= {*remedy.amends}
+    ):
         return
     if "command" in remedy.functions:  # it needs the control plane too, so no frontend closes it
         return
@@ -288,8 +292,8 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
             brought, reply = effects.command(view, command)
             answer = effects.exchanges[-1].answer
             assert isinstance(answer, CommandAnswer)
-            if effects.world.mode == "raft" and answer.view == "apply":
-                brought = bring(None, effects.world.authority, view, command, reply)
+            if effects.backend.mode == "raft" and answer.view == "apply":
+                brought = bring(None, effects.backend.authority, view, command, reply)
             return brought, reply
 
         return operation.run(frontend, args, Forwarder(effects, command=command))
@@ -307,7 +311,7 @@ class PossibleState(NamedTuple):
     """One state in which the tested frontend may be, given its behaviour so far."""
 
     front: Frontend
-    holes: Holes = frozenset()
+    bugs: BugStates = frozenset()
     """The counterexamples tested on the way here, each with whether its bug is closed."""
     choices: Choices = frozenset()
     """What the frontend has chosen on the way to this state."""
@@ -316,7 +320,7 @@ class PossibleState(NamedTuple):
 def allowed_behaviours(
     call: CallInput,
     state: PossibleState,
-    world: Backend,
+    backend: Backend,
     predict_call: Foresee,
     repairs: Repairs = NONE,
     reads: Reads = (),
@@ -326,11 +330,11 @@ def allowed_behaviours(
     The behaviour that follows all of the frontend's repairs comes first.
     """
     if not repairs:
-        yield from unrepaired_behaviours(call, state, world, predict_call)
+        yield from unrepaired_behaviours(call, state, backend, predict_call)
         return
     found: list[Behaviour] = []
-    for operation in allowed_operations(call, state.front, world, repairs, reads):
-        behaviour = predict_call(call._replace(operation=operation), state.front, world)
+    for operation in allowed_operations(call, state.front, backend, repairs, reads):
+        behaviour = predict_call(call._replace(operation=operation), state.front, backend)
         # Behaviours that differ only in a repair's hidden fields count as one. The first is kept,
         # because it has the most repairs, and so the most in those fields.
         bare = behaviour._replace(front=replace(behaviour.front, durable=NO_MARKS, closed=NO_MARKS))
@@ -343,7 +347,7 @@ NO_MARKS: Map[RangeId, Any] = Map()
 
 
 def allowed_operations(
-    call: CallInput, frontend: Frontend, world: Backend, repairs: Repairs, reads: Reads = ()
+    call: CallInput, frontend: Frontend, backend: Backend, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[operations.Operation]:
     """Yield each allowed implementation of a call, for a frontend with these repairs.
 
@@ -351,7 +355,7 @@ def allowed_operations(
     and with each choice that the specification leaves open.
     """
     op = call.operation.name
-    variants = tuple(call_variants(op, repairs, frontend, call.args, world, reads))
+    variants = tuple(call_variants(op, repairs, frontend, call.args, backend, reads))
     yield from (with_variant(call.operation, variant) for variant in variants)
     for alternative in alternative_calls(op, frontend):
         for variant in variants:
@@ -362,32 +366,34 @@ def allowed_operations(
 
 
 def unrepaired_behaviours(
-    call: CallInput, state: PossibleState, world: Backend, predict_call: Foresee
+    call: CallInput, state: PossibleState, backend: Backend, predict_call: Foresee
 ) -> Iterator[Behaviour]:
     """Yield the allowed behaviours of a call for a frontend without repairs.
 
     The documented behaviour comes first. The others come from fixes, and from choices that the
     specification leaves open.
     """
-    documented = predict_call(call, state.front, world)
+    documented = predict_call(call, state.front, backend)
     differing: list[tuple[RemediedCall, Behaviour]] = []
     may_have_wrong_view = any(may_mislead_view(alternative) for alternative in documented.exchanges)
     for alternative in alternative_calls(call.operation.name, state.front):
         if (may_have_wrong_view or not alternative.is_of_views) and alternative.can_differ(
             documented
         ):
-            other = predict_call(call._replace(operation=alternative.operation), state.front, world)
+            other = predict_call(
+                call._replace(operation=alternative.operation), state.front, backend
+            )
             if behaviours_differ(documented, other):
                 differing.append((alternative, other))
-    if not differing and not state.holes:
+    if not differing and not state.bugs:
         yield documented
         return
     # Where a fix makes a difference, this call shows whether the frontend has it. The documented
     # behaviour marks the bug as open (False), and the fixed one as closed (True).
     names = {name for alternative, _ in differing for name in alternative.findings}
-    yield documented._replace(holes=state.holes | {(name, False) for name in names})
+    yield documented._replace(bugs=state.bugs | {(name, False) for name in names})
     for alternative, other in differing:
-        yield other._replace(holes=state.holes | {(name, True) for name in alternative.findings})
+        yield other._replace(bugs=state.bugs | {(name, True) for name in alternative.findings})
 
 
 def alternative_calls(op: str, frontend: Frontend) -> tuple[RemediedCall, ...]:
@@ -480,14 +486,14 @@ class ReplayingStores(PredictionEffects):
     def __init__(
         self,
         call: CallInput,
-        world: Backend,
+        backend: Backend,
         store_reads: list[StoreRead],
         knows: Frontend | None = None,
         *,
         cuts_sealed: bool = False,
         spares_heard: bool = False,
     ) -> None:
-        super().__init__(world, (), call.now)
+        super().__init__(backend, (), call.now)
         self._store_reads = store_reads
         self._limiting_frontend = knows
         """If set, reads of an active segment stop at the end that this frontend knows."""
@@ -508,7 +514,7 @@ class ReplayingStores(PredictionEffects):
             return same_reads[-1].answer
         effect = ReadEffect(broker, segment_id, offset, max_records)
         answer = environment.perform_request(
-            self.world, effect, None, self.world.authority, None
+            self.backend, effect, None, self.backend.authority, None
         ).answer
         assert isinstance(answer, ReadReply)
         if self._limiting_frontend is None:
@@ -550,7 +556,7 @@ def cut_at_known_end(
 def allowed_read_results(
     call: CallInput,
     frontends: list[Frontend],
-    world: Backend,
+    backend: Backend,
     store_reads: list[StoreRead],
     repairs: Repairs,
 ) -> list[Behaviour]:
@@ -561,18 +567,18 @@ def allowed_read_results(
     found: list[Behaviour] = []
     for frontend in frontends:
         effects = [read.effect for read in store_reads]
-        for operation in allowed_operations(call, frontend, world, repairs, effects):
+        for operation in allowed_operations(call, frontend, backend, repairs, effects):
             # A demanded repair may have to read a sealed segment past the counter.
             cuts = not repairs.demanded
             # A frontend may serve all that the stores have, or stop at the end that it knows: in
             # the active segment only, or in sealed segments too.
             stores = (
-                ReplayingStores(call, world, store_reads),
-                ReplayingStores(call, world, store_reads, frontend),
-                ReplayingStores(call, world, store_reads, frontend, cuts_sealed=cuts),
+                ReplayingStores(call, backend, store_reads),
+                ReplayingStores(call, backend, store_reads, frontend),
+                ReplayingStores(call, backend, store_reads, frontend, cuts_sealed=cuts),
                 # One page may pass the counter of one range, and stop at that of another.
                 ReplayingStores(
-                    call, world, store_reads, frontend, cuts_sealed=cuts, spares_heard=True
+                    call, backend, store_reads, frontend, cuts_sealed=cuts, spares_heard=True
                 ),
             )
             found += (

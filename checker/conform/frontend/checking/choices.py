@@ -28,7 +28,7 @@ def consistent_behaviours(
     allowed: Iterable[Behaviour],
     call: CallInput,
     state: PossibleState,
-    world: Backend,
+    backend: Backend,
     predict: Foresee,
 ) -> list[Behaviour]:
     """Return the allowed behaviours that fit a frontend's earlier choices, with its new ones."""
@@ -37,7 +37,7 @@ def consistent_behaviours(
     ]
     for reading in ALL_OR_NOTHING:
         if reading.may_affect(call.operation.name, state.front):
-            ends = _ends_by_choice(reading.function, call, state.front, world, predict)
+            ends = _ends_by_choice(reading.function, call, state.front, backend, predict)
             chosen = [_with_choice(each, reading.function, ends) for each in behaviours]
             # The dict is smaller than the set if a reading is both followed and not followed.
             behaviours = [each for each in chosen if len(dict(each.choices)) == len(each.choices)]
@@ -52,15 +52,15 @@ def _ends_by_choice(
     reading: Callable[..., object],
     call: CallInput,
     frontend: Frontend,
-    world: Backend,
+    backend: Backend,
     predict: Foresee,
 ) -> Ends:
     """Run a call with each combination of readings, and return the states in which it ends."""
     op = call.operation.name
-    ends = [(False, predict(call, frontend, world).front)]
+    ends = [(False, predict(call, frontend, backend).front)]
     for chosen in alternative_sets(op, frontend):
         other = call._replace(operation=with_free_choices(op, chosen).operation)
-        ends.append((reading in chosen, predict(other, frontend, world).front))
+        ends.append((reading in chosen, predict(other, frontend, backend).front))
     return ends
 
 

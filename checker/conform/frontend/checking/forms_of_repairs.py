@@ -75,7 +75,7 @@ def keep_every_view(op: str, inner: Function, frontend: Frontend, *arguments: An
     return call.join_result(replace(after, view=kept.view, journal=kept.journal), reply)
 
 
-def maybe_newer_topics(held: View, read: View, world: Backend) -> list[TopicName]:
+def maybe_newer_topics(held: View, read: View, backend: Backend) -> list[TopicName]:
     """Return the topics for which the view `held` may be newer than the view `read`.
 
     `held` is the frontend's own view, and `read` was read from the control plane.
@@ -86,7 +86,7 @@ def maybe_newer_topics(held: View, read: View, world: Backend) -> list[TopicName
         topic
         for topic in topics
         if repairs.with_topic(read, held, topic) is not read
-        and (world.mode == "memory" or repairs.with_topic(read, world.authority, topic) != read)
+        and (backend.mode == "memory" or repairs.with_topic(read, backend.authority, topic) != read)
     ]
 
 

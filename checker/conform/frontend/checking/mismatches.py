@@ -97,7 +97,7 @@ class CallMismatch:
     """The differences between the observed value and the closest allowed one."""
     messages: int = 0
     """The number of messages exchanged up to the mismatch."""
-    clause_of_place: str = ""
+    rule_id_of_place: str = ""
     """The rule that was first chosen from the call and the wrong field alone.
 
     It is set only if `clause` was then replaced by a more specific rule.
@@ -129,7 +129,7 @@ class CallMismatch:
 
         Known failures that list no `scenarios` may use this key.
         """
-        return self.own_key._replace(clause=self.clause_of_place or self.clause)
+        return self.own_key._replace(clause=self.rule_id_of_place or self.clause)
 
     @property
     def crash_kind(self) -> str:
@@ -260,10 +260,10 @@ def summarise(finding: CallMismatch) -> str:
     return f"{call}: {expected}{where}, got {got}"
 
 
-def harm_sentence(clause: str) -> str:
+def harm_sentence(rule_id: str) -> str:
     """Return a sentence on the harm that users may see if a frontend breaks a rule."""
     found = harm_sentences()
-    return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
+    return f"A user may see: {found.get(rule_id) or found[rule_id.partition('-')[0]]}."
 
 
 @cache
@@ -278,56 +278,56 @@ PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
 """Maps fields of a frontend's state to their names in recordings, where those differ."""
 
 
-def clause_of_call(op: str) -> str:
+def spec_rule_of_call(op: str) -> str:
     """Return the id of the rule that governs a call as a whole."""
     if op == "domain_violations_over":
         return CALLS["domain_violations"]
     return CALLS.get(op, OPENED)
 
 
-def clause_of_reply(op: str, path: str) -> str:
+def spec_rule_of_reply(op: str, path: str) -> str:
     """Return the id of the rule that a wrong field of a reply violates.
 
     In the replies of reads and of `produce_plan`, the fields have rules of their own.
     """
-    for part, clause in REPLY_PARTS.get(op, {}).items():
+    for part, rule_id in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
-            return clause
-    return clause_of_call(op)
+            return rule_id
+    return spec_rule_of_call(op)
 
 
 @cache
-def clause_naming_error(op: str, name: str) -> str:
+def spec_rule_naming_error(op: str, name: str) -> str:
     """Return the id of the first rule that mentions this call and this error; empty if none."""
-    clause_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
-    return next(clause_ids, "")
+    rule_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
+    return next(rule_ids, "")
 
 
-def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
+def spec_rule_of_refusal(op: str, replies: Iterable[object]) -> str:
     """Return the id of the rule for an error among a call's replies, or "" if there is none."""
     names = (each.name for each in replies if isinstance(each, Refusal))
-    return next((found for name in names if (found := clause_naming_error(op, name))), "")
+    return next((found for name in names if (found := spec_rule_naming_error(op, name))), "")
 
 
-def clause_of_effect(op: str, allowed: object, path: str) -> str:
+def spec_rule_of_effect(op: str, allowed: object, path: str) -> str:
     """Return the id of the rule that requires the request `allowed` in the call `op`."""
     match allowed:
         case environment.CommandEffect(command):
-            return broken_rules.SENT.get(command.tag, clause_of_call(op))
+            return broken_rules.SENT.get(command.tag, spec_rule_of_call(op))
         case environment.ReplicateEffect():
             return "PRD-15"
         case environment.ReadEffect():
             return READS.get(path.rpartition(".")[2], "RDG-3")
         case _:
-            return clause_of_call(op)
+            return spec_rule_of_call(op)
 
 
-def clause_of_state(op: str, path: str, mode: Mode) -> str:
+def spec_rule_of_state(op: str, path: str, mode: Mode) -> str:
     """Return the id of the rule that is broken if the state's field at `path` is wrong."""
     # The top-level field: `heads` in `state.heads[t.0].bytes`.
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
-    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
+    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, spec_rule_of_call(op))
     # A rule about this field in this call takes precedence over the field's general rule.
     return OF_CALL.get((op, part), of_part)
 
@@ -336,12 +336,12 @@ FILE = "unobserved.toml"
 
 
 @cache
-def unobserved_clauses() -> Mapping[str, str]:
+def unobserved_spec_rules() -> Mapping[str, str]:
     """Map the id of each rule that these tests cannot observe to the reason.
 
     Such rules are about callers, stores or coordinators.
     """
-    return {each["id"]: each["reason"] for each in read_unobserved()["clause"]}
+    return {each["id"]: each["reason"] for each in read_unobserved()["rule"]}
 
 
 def read_unobserved() -> Mapping[str, list[dict[str, str]]]:

@@ -68,17 +68,17 @@ class Oracles:
         self._asked.clear()
 
     def predict(
-        self, call: behaviours.CallInput, frontend: Frontend, world: Backend
+        self, call: behaviours.CallInput, frontend: Frontend, backend: Backend
     ) -> behaviours.Behaviour:
         """Run a call on the reference, with hash results asked of the adapter instead of `phash2`.
 
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
         UnaskedError if one is missing.
         """
-        behaviour, needed = self._predictions(*call, frontend, world)
+        behaviour, needed = self._predictions(*call, frontend, backend)
         if self.ask is not None and any(self._refresh_answer(question) for question in needed):
             # An answer has changed since this prediction was cached, and the cache is now empty.
-            return self.predict(call, frontend, world)
+            return self.predict(call, frontend, backend)
         return behaviour
 
     def _predict(self, *parts: Any) -> tuple[behaviours.Behaviour, tuple[Question, ...]]:  # noqa: ANN401 # of a call

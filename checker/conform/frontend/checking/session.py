@@ -54,7 +54,7 @@ from malachi_model.checker.conform.frontend.checking.turns import (
     reordered_behaviours,
 )
 from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
-from malachi_model.checker.conform.frontend.checking.violations import with_specific_clause
+from malachi_model.checker.conform.frontend.checking.violations import with_specific_spec_rule
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
 from malachi_model.checker.conform.transport.messages import Level, Limits, Message, Welcome
@@ -113,7 +113,7 @@ class AdapterSession:
         """The states in which each frontend may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
         """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
-        self.holes: dict[str, bool] = {}
+        self.bugs: dict[str, bool] = {}
         """For each counterexample that this run has tested, whether the frontend has its fix."""
         self._oracle_answers = knowledge or OracleAnswers(welcome.capabilities)
         self._oracles, self._blank, self._predict = self._oracle_answers.begin_run(())
@@ -230,12 +230,12 @@ class AdapterSession:
         received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
         ended = self._finish_call(checker, received)
         self.calls += 1
-        self._environment.world = ended.world
+        self._environment.backend = ended.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
         if checker.finding is not None:
             finding = replace(checker.finding, broker=step.broker)
-            finding = with_specific_clause(finding, states[0].front, reference_args)
+            finding = with_specific_spec_rule(finding, states[0].front, reference_args)
             return replace(
                 finding, suspects=suspected_bugs(finding, states[0].front, reference_args)
             )
@@ -259,9 +259,9 @@ class AdapterSession:
         else:
             state_mismatch = None if is_open_refused else self._judge_state(step.broker, step.op)
         if state_mismatch is None:
-            self._record_holes(step.broker)
+            self._record_bugs(step.broker)
             return None
-        return with_specific_clause(
+        return with_specific_spec_rule(
             state_mismatch, states[0].front, reference_args, *checker.replies
         )
 
@@ -282,19 +282,19 @@ class AdapterSession:
         made = [each.choices for each in self._possible_states.get(broker, ())] or [frozenset()]
         return PossibleState(self._blank, choices=frozenset.intersection(*made))
 
-    def _record_holes(self, broker: str) -> None:
+    def _record_bugs(self, broker: str) -> None:
         """Record each bug as open or closed once all possible states of a frontend agree on it.
 
         The states then stop tracking that bug. A bug that was once seen open stays open.
         """
         states = self._possible_states.get(broker, ())
-        if not any(each.holes for each in states):
+        if not any(each.bugs for each in states):
             return
-        agreed = frozenset.intersection(*(each.holes for each in states))
+        agreed = frozenset.intersection(*(each.bugs for each in states))
         for name, is_closed in agreed:
-            self.holes[name] = is_closed and self.holes.get(name, True)
+            self.bugs[name] = is_closed and self.bugs.get(name, True)
         self._possible_states[broker] = tuple(
-            each._replace(holes=each.holes - agreed) for each in states
+            each._replace(bugs=each.bugs - agreed) for each in states
         )
 
     def _new_call_checker(
@@ -305,17 +305,17 @@ class AdapterSession:
         The adapter is first asked for the key positions and broker rankings that the reference
         needs.
         """
-        world, repairs = self._environment.world, self._repairs
+        backend, repairs = self._environment.backend, self._repairs
         self._oracles.ask = self._ask_position_or_rank
         try:
             behaviours: list[Behaviour] = []
             for state in states:
-                allowed = allowed_behaviours(call, state, world, self._predict, repairs)
-                behaviours += consistent_behaviours(allowed, call, state, world, self._predict)
+                allowed = allowed_behaviours(call, state, backend, self._predict, repairs)
+                behaviours += consistent_behaviours(allowed, call, state, backend, self._predict)
             if call.operation.name == UNLEARNED.name:
                 behaviours += self._unknown_end_behaviours(call, states, broker)
             reordered = reordered_behaviours(
-                call, tuple(state.front for state in states), behaviours, world, repairs
+                call, tuple(state.front for state in states), behaviours, backend, repairs
             )
         finally:
             self._oracles.ask = None
@@ -323,7 +323,7 @@ class AdapterSession:
             call,
             behaviours,
             reordered,
-            world,
+            backend,
             self._level,
             self._next_id(),
             self._sends_views_as_logs,
@@ -344,18 +344,18 @@ class AdapterSession:
             return []
         other = call._replace(operation=UNLEARNED)
         return [
-            self._predict(other, each.front, self._environment.world)._replace(holes=each.holes)
+            self._predict(other, each.front, self._environment.backend)._replace(bugs=each.bugs)
             for each in states
         ]
 
     def _expected_reply(
-        self, broker: str, reply: Message, frontend: Frontend, world: Backend
+        self, broker: str, reply: Message, frontend: Frontend, backend: Backend
     ) -> ExpectedMessage | None:
         """Return the expected reply, with any requested state; None if that cannot be predicted."""
         if self._level == "L3" and not self._replies_have_state:
             # A snapshot comes next, so encode the expected state while waiting.
             return ExpectedMessage(reply, partial(encode_state_text, frontend))
-        look_ahead = partial(self._precompute_next_call, broker, frontend, world)
+        look_ahead = partial(self._precompute_next_call, broker, frontend, backend)
         if frontend is self._blank:
             # `open` is refused, so an earlier frontend of this name stays as it was.
             before = self.possible_frontends(broker)
@@ -366,7 +366,7 @@ class AdapterSession:
             return ExpectedMessage(reply, look_ahead)
         return self._comparison.expected_message(reply, "state", shown, look_ahead)
 
-    def _precompute_next_call(self, broker: str, frontend: Frontend, world: Backend) -> None:
+    def _precompute_next_call(self, broker: str, frontend: Frontend, backend: Backend) -> None:
         """Precompute the next call on the reference while the adapter is still working."""
         step = self._next_step
         if not isinstance(step, BrokerCall) or step.op == "open":
@@ -377,7 +377,7 @@ class AdapterSession:
         call = call_input(step, self._comparison.mask_operation(OPERATIONS[step.op]), step.args)
         for each in frontends:
             with suppress(UnaskedError):
-                self._predict(call, each, world)
+                self._predict(call, each, backend)
         encoded(call.operation, step.args)
 
     def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
@@ -407,7 +407,7 @@ class AdapterSession:
             return None
         message = messages.snapshot_message(self._next_id(), broker)
         look_ahead = partial(
-            self._precompute_next_call, broker, frontends[0], self._environment.world
+            self._precompute_next_call, broker, frontends[0], self._environment.backend
         )
         before: Message = {"type": "state", "id": self._message_id}
         expected = self._comparison.expected_message(before, "value", frontends[0], look_ahead)
@@ -440,8 +440,8 @@ class AdapterSession:
             return None
         allowed = tuple(self._comparison.visible_state(frontend) for frontend in frontends)
         places = mismatches.closest_differences(allowed, observed, "state")
-        clause = mismatches.clause_of_state(op, places[0].path, self._environment.world.mode)
-        return CallMismatch("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
+        rule_id = mismatches.spec_rule_of_state(op, places[0].path, self._environment.backend.mode)
+        return CallMismatch("fail/state", 0, broker, op, TEXT, rule_id, observed, allowed, places)
 
     def _narrow_states(self, broker: str, frontends: tuple[Frontend, ...]) -> None:
         """Narrow the states in which the frontend `broker` may be to those in `frontends`."""

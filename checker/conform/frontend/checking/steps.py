@@ -12,7 +12,7 @@ from typing import Any
 
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.model.common.wire_codecs import Memoized
-from malachi_model.checker.model.malachi.calls import environment as world
+from malachi_model.checker.model.malachi.calls import environment
 from malachi_model.checker.model.malachi.calls.environment import Backend, Injected
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
@@ -86,21 +86,21 @@ class RunEnvironment:
     """The simulated environment of a run, and the saved snapshots of its control plane."""
 
     def __init__(self, backend: Backend) -> None:
-        self.world = backend
+        self.backend = backend
         self._remembered: dict[str, Views] = {}
 
     def fork(self) -> "RunEnvironment":
         """Return a copy that can go on in another way."""
-        other = RunEnvironment(self.world)
+        other = RunEnvironment(self.backend)
         other._remembered.update(self._remembered)
         return other
 
     def apply_event(self, step: Step) -> None:
         """Apply another party's step: save a snapshot, or change the control plane or a store."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":
-            self._remembered[step.args["name"]] = plane_views(self.world)
+            self._remembered[step.args["name"]] = plane_views(self.backend)
         else:
-            self.world = after_outer_event(self.world, step)
+            self.backend = after_outer_event(self.backend, step)
 
     def resolve_arguments(
         self, args: Mapping[str, Any], *, is_logged: bool
@@ -116,7 +116,7 @@ class RunEnvironment:
 
     def _resolve_view(self, wanted: ViewOf) -> Views:
         """Return the saved snapshot that `wanted` names, or if none, the current control plane."""
-        now = plane_views(self.world)
+        now = plane_views(self.backend)
         return self._remembered.get(wanted.remembered or "", now)
 
 
@@ -129,14 +129,14 @@ def after_outer_event(backend: Backend, step: Step) -> Backend:
     """
     match step:
         case OuterEvent("authority_command", args):
-            return world.apply_outside_command(backend, args["command"], EPOCH)[0]
+            return environment.apply_outside_command(backend, args["command"], EPOCH)[0]
         case OuterEvent("store_append" | "store_force" as call, args):
             batch = args["segment"], args["base_offset"], args["records"]
-            return world.append_to_log(backend, *batch, is_forced=call == "store_force")[0]
+            return environment.append_to_log(backend, *batch, is_forced=call == "store_force")[0]
         case OuterEvent("store_fence", args):
-            return world.fence_segment_log(backend, args["segment"], args["start_offset"])[0]
+            return environment.fence_segment_log(backend, args["segment"], args["start_offset"])[0]
         case OuterEvent("store_drop", args):
-            return world.drop_segment(backend, args["segment"])
+            return environment.drop_segment(backend, args["segment"])
         case _:
             return backend
 

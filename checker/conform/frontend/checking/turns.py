@@ -31,7 +31,7 @@ from malachi_model.checker.conform.frontend.checking.logged_views import command
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     Outcome,
-    clause_of_call,
+    spec_rule_of_call,
 )
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport import messages
@@ -77,7 +77,7 @@ class CallEnd(NamedTuple):
 
     branches: tuple[PossibleState, ...]
     """The possible states; empty if the specification guarantees nothing for this call."""
-    world: environment.Backend
+    backend: environment.Backend
 
 
 class CallChecker:
@@ -91,7 +91,7 @@ class CallChecker:
         asked: CallInput,
         behaviours: list[Behaviour],
         others: Iterator[Behaviour] | None,
-        world: environment.Backend,
+        backend: environment.Backend,
         level: messages.Level,
         number: int,
         is_logged: bool,
@@ -101,7 +101,7 @@ class CallChecker:
     ) -> None:
         self._repairs = repairs
         self._call = asked
-        self._world = world
+        self._backend = backend
         self._level = level
         self._call_id = number
         self._is_logged = is_logged
@@ -145,7 +145,7 @@ class CallChecker:
             self._prediction = Prediction(message, asked)
             return ExpectedMessage(message)
         message = reply_message(self._call_id, self._call.operation.reply.encode(behaviour.reply))
-        last = self._build_last_message(message, behaviour.front, self._world)
+        last = self._build_last_message(message, behaviour.front, self._backend)
         self._prediction = None if last is None else Prediction(last.message, behaviour.reply)
         return last
 
@@ -171,7 +171,7 @@ class CallChecker:
     def answer_request(self, message: messages.Message) -> messages.Message:
         """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
         if messages.is_fetch(message):
-            return messages.answer_fetch(message, self._world, is_logged=self._is_logged)
+            return messages.answer_fetch(message, self._backend, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
         return answer_message(message["id"], self._check_and_answer(kind, asked))
 
@@ -185,7 +185,7 @@ class CallChecker:
         """Check an adapter's request, drop behaviours that it rules out, and return its answer."""
         if isinstance(effect, environment.PolicyEffect):
             # A lookup changes nothing, so it is allowed at any time.
-            return self._world.policies.get(effect.name)
+            return self._backend.policies.get(effect.name)
         if self.finding is not None:
             # The call has failed already. Errors lead the adapter to its end.
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
@@ -202,7 +202,7 @@ class CallChecker:
             self._candidates = [
                 each for each in self._candidates if each.exchanges[index].answer == answer
             ]
-        self._world = exchange.world
+        self._backend = exchange.backend
         return exchange.answer
 
     def _answer_unexpected(self, kind: Kind, effect: Effect) -> Answer:
@@ -216,9 +216,9 @@ class CallChecker:
             fault = self._faults.next_fault(kind, effect)
             view = self._candidates[0].front.view
             performed = environment.perform_request(
-                self._world, effect, fault, view, self._call.now
+                self._backend, effect, fault, view, self._call.now
             )
-            self._world = performed.world
+            self._backend = performed.backend
             self._remember_read(effect, performed.answer, fault)
             return performed.answer
         self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
@@ -286,19 +286,19 @@ class CallChecker:
         elif len(self._candidates) > 1:
             self._check_reply(self._candidates[0].reply)
         states = tuple(
-            PossibleState(state.front, state.holes, state.choices) for state in self._candidates
+            PossibleState(state.front, state.bugs, state.choices) for state in self._candidates
         )
         if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
-            return CallEnd(states, self._world)
+            return CallEnd(states, self._backend)
         # Merge the candidates that end in the same state. A choice binds the frontend only if all
         # of them have made it.
         by_frontend: dict[Frontend, PossibleState] = {}
         for state in states:
             same = by_frontend.get(state.front, state)
-            holes, choices = same.holes | state.holes, same.choices & state.choices
-            by_frontend[state.front] = PossibleState(same.front, holes, choices)
-        return CallEnd(tuple(by_frontend.values()), self._world)
+            bugs, choices = same.bugs | state.bugs, same.choices & state.choices
+            by_frontend[state.front] = PossibleState(same.front, bugs, choices)
+        return CallEnd(tuple(by_frontend.values()), self._backend)
 
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
@@ -366,7 +366,7 @@ class CallChecker:
             return False
         frontends = list({id(each.front): each.front for each in self._candidates}.values())
         found = allowed_read_results(
-            self._call, frontends, self._world, self._store_reads, self._repairs
+            self._call, frontends, self._backend, self._store_reads, self._repairs
         )
         kept = [each for each in found if each.reply == observed]
         if kept:
@@ -409,12 +409,12 @@ class CallChecker:
         op = self._call.operation.name
         first = places[0].path if places else ""
         if is_effect:
-            clause = mismatches.clause_of_effect(op, allowed[0], first)
+            rule_id = mismatches.spec_rule_of_effect(op, allowed[0], first)
         else:
-            of_refusal = mismatches.clause_of_refusal(op, (*allowed[:1], observed))
-            clause = of_refusal or mismatches.clause_of_reply(op, first)
+            of_refusal = mismatches.spec_rule_of_refusal(op, (*allowed[:1], observed))
+            rule_id = of_refusal or mismatches.spec_rule_of_reply(op, first)
         self.finding = CallMismatch(
-            outcome, 0, "", op, reason, clause or clause_of_call(op), observed, allowed, places
+            outcome, 0, "", op, reason, rule_id or spec_rule_of_call(op), observed, allowed, places
         )
 
     def _with_logged_view(self, value: Answer) -> Answer:
@@ -425,8 +425,8 @@ class CallChecker:
             and isinstance(value.view, Installed)
         ):
             return value
-        view, world = value.view.view, self._world
-        log = world.as_log if view is world.authority else command_log(view)
+        view, backend = value.view.view, self._backend
+        log = backend.as_log if view is backend.authority else command_log(view)
         return CommandAnswer(value.reply, Installed(log))
 
 
@@ -434,7 +434,7 @@ def reordered_behaviours(
     call: CallInput,
     frontends: tuple[Frontend, ...],
     behaviours: list[Behaviour],
-    world: environment.Backend,
+    backend: environment.Backend,
     repairs: Repairs,
 ) -> Iterator[Behaviour] | None:
     """Return the allowed behaviours of a call that handles its ranges in another order.
@@ -448,7 +448,7 @@ def reordered_behaviours(
     others = (
         each
         for frontend in frontends
-        for each in behaviours_in_other_orders(call, frontend, world, repairs)
+        for each in behaviours_in_other_orders(call, frontend, backend, repairs)
     )
     is_never_refused = not any(isinstance(each.reply, Refusal) for each in behaviours)
     may_need_hashes = call.operation.grouped.is_hashed and not is_never_refused

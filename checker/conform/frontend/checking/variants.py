@@ -118,14 +118,14 @@ def call_variants(
     repairs: Repairs,
     frontend: Frontend,
     args: Arguments,
-    world: Backend,
+    backend: Backend,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
     """Yield the ways in which a frontend with these repairs may execute a call.
 
     The way with all repairs comes first. `reads` are the frontend's store reads in this call.
     """
-    topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(world.authority).topics}
+    topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(backend.authority).topics}
     has_several_topics = len(topics) > 1
     repaired = _repair_combinations(op, repairs)
     # With one topic, fetching its whole vnode is the same as fetching the topic.
@@ -134,7 +134,7 @@ def call_variants(
     )
     if op == "put_cache" and "no-replay" in repairs.all_names:
         # A refresh may keep any of the topics in which the frontend is ahead. Try large sets first.
-        topics_to_keep = forms.maybe_newer_topics(frontend.view, as_view(args["view"]), world)
+        topics_to_keep = forms.maybe_newer_topics(frontend.view, as_view(args["view"]), backend)
         subsets = (
             some
             for n in range(len(topics_to_keep))

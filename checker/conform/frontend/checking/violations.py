@@ -51,11 +51,11 @@ class MismatchContext(NamedTuple):
         return any(each.path.startswith(place) for each in self.finding.places)
 
 
-Clauses = Iterator[str]
+RuleIds = Iterator[str]
 """The ids of the rules that a mismatch may break, the most specific first."""
 
 
-def with_specific_clause(
+def with_specific_spec_rule(
     finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
     """Return the mismatch with a more specific rule, if the call and its prior state give one."""
@@ -69,13 +69,13 @@ def with_specific_clause(
         finding, before, args, reply, first_diff_path(finding.places), expected, actual
     )
     rules = (
-        *_general_clauses(context),
+        *_general_spec_rules(context),
         *(BY_CALL[finding.op](context) if finding.op in BY_CALL else ()),
     )
-    return replace(finding, clause=rules[0], clause_of_place=finding.clause) if rules else finding
+    return replace(finding, clause=rules[0], rule_id_of_place=finding.clause) if rules else finding
 
 
-def _general_clauses(context: MismatchContext) -> Clauses:
+def _general_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the rules that a mismatch may break whichever call it occurs in."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     sent = context.actual
@@ -88,7 +88,7 @@ def _general_clauses(context: MismatchContext) -> Clauses:
         yield "RNG-12"
 
 
-def _produce_clauses(context: MismatchContext) -> Clauses:
+def _produce_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a mismatch in a produce may break, the best first."""
     options = context.before.options
     if context.place == "effect.command.replica_set" and isinstance(
@@ -118,14 +118,14 @@ def _produce_clauses(context: MismatchContext) -> Clauses:
         yield "PRD-19"
 
 
-def _adopt_clauses(context: MismatchContext) -> Clauses:
+def _adopt_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield PRD-24 if `adopt_offsets` names a segment that the frontend does not append to."""
     head = context.before.heads.get(context.args["range"])
     if head is None or head.id != context.args["segment"]:
         yield "PRD-24"
 
 
-def _seal_clauses(context: MismatchContext) -> Clauses:
+def _seal_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a wrong `record_seal` or `record_fence` may break."""
     roll = context.args["roll"]
     segment = context.metadata.segments.get(roll.segment_id)
@@ -147,7 +147,7 @@ def _seal_clauses(context: MismatchContext) -> Clauses:
         yield "ROL-6"
 
 
-def _clauses_for_forget_sealed(context: MismatchContext) -> Clauses:
+def _spec_rules_for_forget_sealed(context: MismatchContext) -> RuleIds:
     """Yield ROL-7 if `forget_sealed` names a segment that is neither the head nor being rolled."""
     range_id, segment_id = context.args["range"], context.args["segment"]
     head, roll = context.before.heads.get(range_id), context.before.rolling.get(range_id)
@@ -155,13 +155,13 @@ def _clauses_for_forget_sealed(context: MismatchContext) -> Clauses:
         yield "ROL-7"
 
 
-def _active_roll_clauses(context: MismatchContext) -> Clauses:
+def _active_roll_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield ROL-23 if the range given to `active_roll` has an active segment in the view."""
     if active_segment(context.metadata, context.args["range"]) is not None:
         yield "ROL-23"
 
 
-def _request_rolls_clauses(context: MismatchContext) -> Clauses:
+def _request_rolls_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the rule that explains wrong pending rolls after `request_rolls`."""
     if context.differs_in("state.rolling"):
         is_owed = any(
@@ -172,7 +172,7 @@ def _request_rolls_clauses(context: MismatchContext) -> Clauses:
         yield "ROL-13" if is_owed and not is_missing else "ROL-15"
 
 
-def _stale_head_clauses(context: MismatchContext) -> Clauses:
+def _stale_head_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a wrong `drop_stale_active_segments` may break."""
     kept = (each.after for each in context.finding.places if each.before is ABSENT)
     if any(isinstance(each, Head) and _has_expired(context.metadata, each) for each in kept):
@@ -195,7 +195,7 @@ def _has_expired(metadata: Metadata, head: Head) -> bool:
     return head.id not in listed and any(each > head.id for each in listed)
 
 
-def _clauses_for_replay_journal(context: MismatchContext) -> Clauses:
+def _spec_rules_for_replay_journal(context: MismatchContext) -> RuleIds:
     """Yield RFR-9 if the frontend stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
@@ -217,13 +217,13 @@ def _clauses_for_replay_journal(context: MismatchContext) -> Clauses:
         view = after
 
 
-def _unrecovered_clauses(context: MismatchContext) -> Clauses:
+def _unrecovered_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield RFR-22 if a range is wrongly not marked as unrecovered, RFR-23 if wrongly marked."""
     if context.place == "state.unrecovered":
         yield "RFR-22" if context.actual is ABSENT else "RFR-23"
 
 
-def _read_clauses(context: MismatchContext) -> Clauses:
+def _read_spec_rules(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a mismatch in a read may break, the best first."""
     page, max_records = context.finding.observed, context.args.get("max")
     records = getattr(page, "records", ())
@@ -233,7 +233,7 @@ def _read_clauses(context: MismatchContext) -> Clauses:
     # A read goes through the range's ancestors, and then the range itself.
     sources = (*(listed_range.parents if listed_range else ()), context.args["range"])
     if isinstance(context.actual, Record) and context.expected is ABSENT:
-        yield from _past_edge_clauses(context, sources, context.actual.offset or 0)
+        yield from _past_edge_spec_rules(context, sources, context.actual.offset or 0)
     if isinstance(context.expected, Skip) and context.expected.offsets is None:
         # The page should have reported a loss of unknown size.
         yield "RDG-23"
@@ -253,7 +253,7 @@ def _read_clauses(context: MismatchContext) -> Clauses:
         else next(iter(getattr(context.expected, "records", ())), 0)
     )
     if isinstance(missed, Record) and not isinstance(page, Refusal):
-        yield from _missed_record_clauses(context, sources, records, missed.offset or 0)
+        yield from _missed_record_spec_rules(context, sources, records, missed.offset or 0)
 
 
 def _cursor_or_start(cursor: object) -> Cursor:
@@ -266,17 +266,17 @@ def _listed_segments(context: MismatchContext, sources: tuple[RangeId, ...]) -> 
     return [segment for each in sources for _, segment in segments_of(context.metadata, each)]
 
 
-def _past_edge_clauses(
+def _past_edge_spec_rules(
     context: MismatchContext, sources: tuple[RangeId, ...], offset: int
-) -> Clauses:
+) -> RuleIds:
     """Yield RDG-6 if `offset` is where a sealed segment of the ranges `sources` ends."""
     if any(edge_of(each) == offset for each in _listed_segments(context, sources)):
         yield "RDG-6"
 
 
-def _missed_record_clauses(
+def _missed_record_spec_rules(
     context: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
-) -> Clauses:
+) -> RuleIds:
     """Yield the rules that explain why a read missed the record at the offset `missed`.
 
     That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap.
@@ -296,16 +296,16 @@ def _missed_record_clauses(
         yield "RDG-4"
 
 
-BY_CALL: Mapping[str, Callable[[MismatchContext], Clauses]] = {
-    **dict.fromkeys(("produce", "produce_plan"), _produce_clauses),
-    **dict.fromkeys(("record_fence", "record_seal"), _seal_clauses),
-    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_clauses),
-    "adopt_offsets": _adopt_clauses,
-    "forget_sealed": _clauses_for_forget_sealed,
+BY_CALL: Mapping[str, Callable[[MismatchContext], RuleIds]] = {
+    **dict.fromkeys(("produce", "produce_plan"), _produce_spec_rules),
+    **dict.fromkeys(("record_fence", "record_seal"), _seal_spec_rules),
+    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_spec_rules),
+    "adopt_offsets": _adopt_spec_rules,
+    "forget_sealed": _spec_rules_for_forget_sealed,
     "forget_fence": lambda _: iter(["ROL-22"]),
-    "active_roll": _active_roll_clauses,
-    "request_rolls": _request_rolls_clauses,
-    "drop_stale_active_segments": _stale_head_clauses,
-    "replay_journal": _clauses_for_replay_journal,
-    "seed_unrecovered_range": _unrecovered_clauses,
+    "active_roll": _active_roll_spec_rules,
+    "request_rolls": _request_rolls_spec_rules,
+    "drop_stale_active_segments": _stale_head_spec_rules,
+    "replay_journal": _spec_rules_for_replay_journal,
+    "seed_unrecovered_range": _unrecovered_spec_rules,
 }

@@ -16,8 +16,8 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     Seen,
     probes,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import HOLES
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole
+from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
@@ -54,29 +54,29 @@ UNKNOWN: Mapping[Seen | None, str] = {
 }
 
 
-class HoleVerdict(NamedTuple):
+class BugVerdict(NamedTuple):
     """Whether one bug is open, closed or not visible in the tested frontend, and why."""
 
-    hole: str
+    protocol_bug: str
     status: Status
     reason: str
 
 
-def hole_verdicts(results: ProbeResults) -> tuple[HoleVerdict, ...]:
+def bug_verdicts(results: ProbeResults) -> tuple[BugVerdict, ...]:
     """Return a verdict for each bug: open, closed or not visible in the tested frontend."""
-    return tuple(_decide_hole(cause, results) for cause in HOLES)
+    return tuple(_decide_bug(bug, results) for bug in RANKED_PROTOCOL_BUGS)
 
 
-def _decide_hole(cause: Hole, results: ProbeResults) -> HoleVerdict:
+def _decide_bug(bug: ProtocolBug, results: ProbeResults) -> BugVerdict:
     """Decide whether a bug is open, closed or not visible in the tested frontend.
 
     It is open if the frontend lacks a repair that the bug needs, and closed if the frontend was
     seen to have them all.
     """
     lacking, unknown, present = [], [], []
-    for repair in in_plan_order(with_dependencies(cause.repairs)):
+    for repair in in_plan_order(with_dependencies(bug.repairs)):
         failed_probes = [
-            each for each in _probes_of(repair, cause) if results.result_of(each) != "repaired"
+            each for each in _probes_of(repair, bug) if results.result_of(each) != "repaired"
         ]
         if repair in OUTSIDE:
             unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
@@ -89,37 +89,37 @@ def _decide_hole(cause: Hole, results: ProbeResults) -> HoleVerdict:
             unknown.append(OF_CALLERS[repair])
         else:
             lacking.append(repair)
-    own = [each for each in present if each in cause.repairs]
+    own = [each for each in present if each in bug.repairs]
     has = f"it has {', '.join(own)}" if own else ""
     # If only a prerequisite is lacking, and some repair cannot be seen, the bug stays undecided.
-    is_elsewhere = bool(unknown) and not set(lacking) & set(cause.repairs)
+    is_elsewhere = bool(unknown) and not set(lacking) & set(bug.repairs)
     if lacking and not is_elsewhere:
-        symptom = cause.seen_as.partition(". ")[0].removesuffix(".")
-        return HoleVerdict(cause.name, "open", f"{symptom}. It lacks {', '.join(lacking)}")
+        symptom = bug.seen_as.partition(". ")[0].removesuffix(".")
+        return BugVerdict(bug.name, "open", f"{symptom}. It lacks {', '.join(lacking)}")
     if unknown:
-        return HoleVerdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
-    return HoleVerdict(cause.name, "closed", "; ".join((has, *_remaining_findings(cause, results))))
+        return BugVerdict(bug.name, "not visible", "; ".join(filter(None, (has, *unknown))))
+    return BugVerdict(bug.name, "closed", "; ".join((has, *_remaining_findings(bug, results))))
 
 
-def _remaining_findings(cause: Hole, results: ProbeResults) -> Iterator[str]:
+def _remaining_findings(bug: ProtocolBug, results: ProbeResults) -> Iterator[str]:
     """Yield a note for each counterexample of a closed bug that can still occur.
 
     Such a counterexample also needs the repair of another bug, which the frontend did not show.
     """
-    for status in map(STATUSES.__getitem__, cause.variants):
+    for status in map(STATUSES.__getitem__, bug.variants):
         lacking = [each for each in status.repairs if each not in results.repairs]
-        others = [each for each in lacking if each not in with_dependencies(cause.repairs)]
+        others = [each for each in lacking if each not in with_dependencies(bug.repairs)]
         if status.is_reachable and others:
             yield f"but {status.finding} also needs {', '.join(others)}"
 
 
-def _probes_of(repair: str, cause: Hole) -> list[RepairProbe]:
+def _probes_of(repair: str, bug: ProtocolBug) -> list[RepairProbe]:
     """Return a repair's probes for this bug, or all its probes if none is for the bug."""
     every = [each for each in probes() if each.repair == repair]
-    return [each for each in every if each.hole == cause.name] or every
+    return [each for each in every if each.protocol_bug == bug.name] or every
 
 
-def hole_lines(results: ProbeResults) -> Iterator[str]:
+def bug_lines(results: ProbeResults) -> Iterator[str]:
     """Yield a line of totals, then a line per bug that says whether the frontend closed it.
 
     Yield a single line if none of the scenarios that detect repairs could be played.
@@ -128,18 +128,20 @@ def hole_lines(results: ProbeResults) -> Iterator[str]:
         why = "as the adapter lacks calls"
         yield f"repairs of the protocol's known bugs: not tested, {why}"
         return
-    every = hole_verdicts(results)
+    every = bug_verdicts(results)
     counts = Counter(each.status for each in every)
     yield (
         f"known bugs of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
         f" {counts['not visible']} not visible from here"
     )
-    width = max(len(each.hole) for each in every)
-    unreachable = next((each for each in HOLES if not status_of(each).is_reachable), None)
-    for cause, each in zip(HOLES, every, strict=True):
-        if cause is unreachable:
+    width = max(len(each.protocol_bug) for each in every)
+    unreachable = next(
+        (each for each in RANKED_PROTOCOL_BUGS if not status_of(each).is_reachable), None
+    )
+    for bug, each in zip(RANKED_PROTOCOL_BUGS, every, strict=True):
+        if bug is unreachable:
             yield "  the callers of Malachi do not reach these:"
-        yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
+        yield f"  {each.protocol_bug:<{width}}  {each.status}: {each.reason}"
 
 
 def required_repair_lines(asked: Collection[str]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Formats a run as SARIF 2.1.0, with a rule for each clause and a result for each cause.
+"""Formats a run as SARIF 2.1.0, with a rule for each spec rule and a result for each cause.
 
 It also meets GitHub's extra requirements. Every rule has three descriptions. Every result has the
 fingerprint that GitHub reads, and a location in a file of the repository, without which GitHub
@@ -60,7 +60,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
         UNEXPECTED: ("A known failure passes", "Take the scenario off the list of known failures."),
     }
 )
-"""The title and description of each SARIF rule that is not a clause."""
+"""The title and description of each SARIF rule that is not a spec rule."""
 
 
 def sarif_report(summary: Summary) -> str:
@@ -104,20 +104,20 @@ def sarif_invocation(summary: Summary) -> dict[str, object]:
 
 
 def rule_id_of(group: FailureGroup) -> str:
-    """Return the id of the SARIF rule for a group of failures, which is usually its clause."""
+    """Return the id of the SARIF rule for a group of failures, which is usually its spec rule."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome
 
 
 def sarif_rule(name: str) -> dict[str, object]:
-    """Return the SARIF rule for a clause id or an outcome."""
+    """Return the SARIF rule for a spec rule id or an outcome."""
     if name in RULES:
         title, sentence = RULES[name]
         why = ""
     else:
-        clause = clause_of(name)
-        title, sentence, why = clause.title, clause.sentence, clause.why
+        spec_rule = clause_of(name)
+        title, sentence, why = spec_rule.title, spec_rule.sentence, spec_rule.why
     shown = f"`malachi-model spec {name}` shows its code and its tests." if why else ""
     paragraphs = [each for each in (sentence, why, shown) if each]
     return {

@@ -12,7 +12,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import CallMisma
 from malachi_model.checker.conform.frontend.checking.phrases import step_lines
 from malachi_model.checker.conform.frontend.checking.steps import Step
 from malachi_model.checker.conform.frontend.reports.open_bugs import (
-    hole_lines,
+    bug_lines,
     required_repair_lines,
 )
 from malachi_model.checker.conform.frontend.reports.summary import (
@@ -109,7 +109,7 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     if summary.interruption:
         yield summary.interruption
     if summary.probed is not None:
-        yield from hole_lines(summary.probed)
+        yield from bug_lines(summary.probed)
     yield from required_repair_lines(summary.repairs)
     yield from low_level_lines(summary)
     yield f"level reached: {summary.level_reached}"
@@ -198,8 +198,8 @@ def failure_lines(checked: CheckedResult) -> Iterator[str]:
         yield f"  {result.note}"
     if result.finding is not None:
         yield from (f"  {line}" for line in result.finding.lines())
-        clause_lines = tested_clause_lines(result.scenario.clauses, result.finding.clause)
-        yield from (f"  {line}" for line in clause_lines)
+        spec_rule_lines = tested_spec_rule_lines(result.scenario.clauses, result.finding.clause)
+        yield from (f"  {line}" for line in spec_rule_lines)
         yield from (f"  {line}" for line in failing_run_lines(result.finding, result.steps))
     for each in result.behind:
         yield "  and without the steps that failed:"
@@ -230,10 +230,10 @@ def last_lines(written: bytes) -> tuple[str, ...]:
     return tuple(line.rstrip("\r") for line in lines) if kept else ()
 
 
-def tested_clause_lines(clauses: Sequence[str], found: str) -> Iterator[str]:
+def tested_spec_rule_lines(rule_ids: Sequence[str], found: str) -> Iterator[str]:
     """Yield the rules that a scenario tests, if the broken rule `found` is not one of them."""
-    if found and found not in clauses:
-        yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
+    if found and found not in rule_ids:
+        yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in rule_ids)
 
 
 def failing_run_lines(finding: CallMismatch, steps: Sequence[Step]) -> Iterator[str]:

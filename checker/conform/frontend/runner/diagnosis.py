@@ -139,14 +139,14 @@ def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
     Usually that means that the run fails. If the frontend only leaves a bug of the protocol open,
     the run must report that bug as open.
     """
-    if broker.hole:
-        return played.holes.get(broker.hole) is False
+    if broker.protocol_bug:
+        return played.bugs.get(broker.protocol_bug) is False
     return played.finding is not None
 
 
 def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
     """Shrink a scenario that catches a defective frontend, and return the number of calls left."""
-    if broker.hole:
+    if broker.protocol_bug:
         steps = StepShrinker[Step](
             lambda some: is_caught(broker, bench.play(scenario, some, level))
         ).shrink(scenario.steps)

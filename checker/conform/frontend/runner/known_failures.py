@@ -322,8 +322,8 @@ def build_entry(
     kept = old and without_played_scenarios(old, played)
     names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
     non_random = frozenset(each for each in names if not each.startswith(WALK))
-    clause, signature, rule = found.key
-    return KnownFailure(found.name, signature, reason, issue, until, clause, rule, non_random)
+    rule_id, signature, rule = found.key
+    return KnownFailure(found.name, signature, reason, issue, until, rule_id, rule, non_random)
 
 
 def without_played_scenarios(entry: KnownFailure, played: AbstractSet[str]) -> KnownFailure | None:

@@ -119,7 +119,7 @@ class PlayResult:
     calls: int
     complaints: bytes = b""
     lines: tuple[Line, ...] = ()
-    holes: Mapping[str, bool] = field(default_factory=dict)
+    bugs: Mapping[str, bool] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -211,7 +211,7 @@ class Bench:
             return PlayResult(mismatch, 0, self.stderr_tail())
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
-            recorder or channel, welcome, scenario.world, level, self._oracle_answers, repairs
+            recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
         )
         finding = session.run(steps)
         stderr = b""
@@ -220,7 +220,7 @@ class Bench:
         elif finding is not None:
             stderr = self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(finding, session.calls, stderr, lines, session.holes)
+        return PlayResult(finding, session.calls, stderr, lines, session.bugs)
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -370,7 +370,9 @@ class Trial:
             return self._play(self.scenario.steps)
         return first
 
-    def _with_repair_clause(self, finding: CallMismatch, steps: tuple[Step, ...]) -> CallMismatch:
+    def _with_repair_spec_rule(
+        self, finding: CallMismatch, steps: tuple[Step, ...]
+    ) -> CallMismatch:
         """Return the mismatch, with the rule of a repair if the lack of that explains it."""
 
         def passes(repairs: Repairs) -> bool:
@@ -441,7 +443,9 @@ class Trial:
         shrunk, near = self._shrink(self.scenario.steps, mismatch)
         replayed = self._play(shrunk)
         further = tuple(self._further_failures(mismatch))
-        finding = replace(self._with_repair_clause(replayed.finding or mismatch, shrunk), near=near)
+        finding = replace(
+            self._with_repair_spec_rule(replayed.finding or mismatch, shrunk), near=near
+        )
         finding = self._with_known_bug(finding)
         behind = self._without_repeated_bugs(further, finding)
         level = self._retry_at_lower_levels(finding.outcome)
@@ -574,6 +578,6 @@ def needs_missing_hash(welcome: Welcome, scenario: Scenario) -> bool:
     one vnode.
     """
     given = (each.args.get("view") for each in scenario.steps if isinstance(each, BrokerCall))
-    views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))
+    views = (scenario.backend.authority, *(each for each in given if isinstance(each, View)))
     has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
     return has_routes and welcome.capabilities.position == "oracle"

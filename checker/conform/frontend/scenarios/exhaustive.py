@@ -258,7 +258,7 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
             left_out.append(LeftOut(transition, why))
         else:
             groups.setdefault(transition.before, []).append(transition)
-    capabilities, world = (
+    capabilities, backend = (
         welcome.capabilities,
         environment.new_backend("memory", policies=found.policies),
     )
@@ -266,7 +266,7 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
         scenario
         for number, transitions in enumerate(groups.values(), 1)
         for scenario in scenarios_for_state(
-            f"local-{scope}-{number}", world, transitions, capabilities, paths
+            f"local-{scope}-{number}", backend, transitions, capabilities, paths
         )
     )
     return Exhaustive(scope, found.hash, len(found.transitions), scenarios, tuple(left_out))
@@ -366,7 +366,7 @@ def required_calls(transition: Transition) -> set[str]:
 
 def scenarios_for_state(
     name: str,
-    world: environment.Backend,
+    empty_backend: environment.Backend,
     transitions: list[Transition],
     capabilities: Capabilities,
     paths: Ways,
@@ -379,7 +379,7 @@ def scenarios_for_state(
     about = f"what a frontend may do in one state of a scope: {len(transitions)} calls"
     if capabilities.load:
         yield Scenario(
-            name, world, tuple(load_and_call_steps(transitions, capabilities)), (), about
+            name, empty_backend, tuple(load_and_call_steps(transitions, capabilities)), (), about
         )
         return
     lead_in = calls_leading_to(transitions[0], paths)
@@ -388,7 +388,7 @@ def scenarios_for_state(
         steps = (*opening_calls(initial), *map(call_step, (*lead_in, transition)))
         log = command_log(initial.view)
         commands = () if log is None else log.commands
-        backend = environment.with_plane_history(world, initial.view, commands)
+        backend = environment.with_plane_history(empty_backend, initial.view, commands)
         yield Scenario(f"{name}-{number}", backend, steps, (), about)
 
 

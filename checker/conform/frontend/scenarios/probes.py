@@ -48,7 +48,7 @@ class RepairProbe:
 
     repair: str
     scenario: Scenario
-    hole: str = ""
+    protocol_bug: str = ""
     """The bug that this scenario tests; set only if several scenarios test the repair."""
 
 
@@ -106,11 +106,13 @@ def _new_vnode_step() -> BrokerCall:
     return _call_step("put_cache", view=view, unreachable=(new,))
 
 
-def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> RepairProbe:
+def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", bug: str = "") -> RepairProbe:
     """Return the probe for a repair: a scenario that creates the topic, then takes `steps`."""
-    clause, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, hole)))
-    scenario = Scenario(name, new_backend(mode), (CREATED, *steps), (clause,), sentence_of(clause))
-    return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), hole)
+    rule_id, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, bug)))
+    scenario = Scenario(
+        name, new_backend(mode), (CREATED, *steps), (rule_id,), sentence_of(rule_id)
+    )
+    return RepairProbe(repair, replace(scenario, demanded=frozenset({repair})), bug)
 
 
 def _control_plane_probes() -> Iterator[RepairProbe]:
@@ -138,14 +140,14 @@ def _control_plane_probes() -> Iterator[RepairProbe]:
 
 def _view_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to how a frontend updates its view."""
-    yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, hole="refused-command")
+    yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, bug="refused-command")
     split = _foreign_step(commands.SplitRange(ROOT))
     other = _foreign_step(commands.SplitRange(LEFT))
     own = _call_step("split_range", range=RIGHT)
     active = _call_step("active_range_ids", topic=TOPIC)
-    yield _make_probe(FETCH, split, OPEN, other, own, active, hole="split-ids")
+    yield _make_probe(FETCH, split, OPEN, other, own, active, bug="split-ids")
     seeded = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)
-    yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, hole="partial-view")
+    yield _make_probe(FETCH, OPEN, *SEALED, seeded, PLAN, LISTED, bug="partial-view")
     older = (commands.RegisterSegment(ROOT, FIRST, (B1,), Offset(0)),)
     yield _make_probe("no-replay", OPEN, _call_step("replay_journal", commands=older), LISTED)
     yield _make_probe("keep-topics", OPEN, _new_vnode_step(), active)

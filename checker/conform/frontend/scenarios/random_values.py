@@ -79,7 +79,7 @@ class Walker:
     @property
     def mode(self) -> str:
         """The mode of the control plane, such as `raft` or `memory`."""
-        return self._outside.world.mode
+        return self._outside.backend.mode
 
     def frontend_of(self, broker: str) -> Frontend:
         """Return the reference's state of the frontend named `broker`."""
@@ -94,9 +94,9 @@ class Walker:
         _, args = self._outside.resolve_arguments(step.args, is_logged=False)
         call = CallInput(OPERATIONS[step.op], args, step.faults, step.now)
         frontend = BLANK if step.op == "open" else self._fronts[step.broker]
-        behaviour = predict(call, frontend, self._outside.world)
+        behaviour = predict(call, frontend, self._outside.backend)
         if behaviour.exchanges:
-            self._outside.world = behaviour.exchanges[-1].world
+            self._outside.backend = behaviour.exchanges[-1].backend
         self._fronts[step.broker] = behaviour.front
         self._save_for_later(step, behaviour.reply)
 
@@ -114,7 +114,7 @@ class Walker:
         In `memory` mode, the first frontend's view takes the place of the control plane.
         """
         if not self.brokers or (broker is None and self.mode != "memory"):
-            return merged(self._outside.world.authority)
+            return merged(self._outside.backend.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
 
     def choose(self, some: Iterable[Value], other: Value) -> Value:
@@ -166,7 +166,7 @@ class Walker:
 
     def stored_end(self, segment_id: SegmentId, start: Offset) -> Offset:
         """Return the end offset of a segment's log, or `start` if it has no log."""
-        log = self._outside.world.logs.get(segment_id)
+        log = self._outside.backend.logs.get(segment_id)
         return start if log is None else log.end
 
     def draw_topic(self) -> vocabulary.TopicName:

@@ -53,7 +53,7 @@ class Scenario:
     """A test scenario: its id, its initial environment and its steps."""
 
     id: str
-    world: Backend
+    backend: Backend
     steps: tuple[Step, ...]
     clauses: tuple[str, ...] = ()
     about: str = ""
@@ -107,7 +107,7 @@ def scenario_of_case(name: str, case: CallCase) -> Scenario:
     """
     run = new_call_run(case)
     run.caller.is_shown = False
-    backend, called = run.caller.machine.world, run.calls()
+    backend, called = run.caller.machine.backend, run.calls()
     heading = case.heading
     about = heading.about or heading.name
     return Scenario(name, backend, tuple(steps_of_calls(called)), heading.clauses, about)
@@ -259,9 +259,9 @@ class UnwritableError(Exception):
 
 def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> CallCase:
     """Convert the steps of a scenario to the content of a case file. Raises UnwritableError."""
-    ring = scenario.world.authority.ring
+    ring = scenario.backend.authority.ring
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
-    plane = Plane(scenario.world.mode, vnodes, dict(scenario.world.policies))
+    plane = Plane(scenario.backend.mode, vnodes, dict(scenario.backend.policies))
     heading = Heading(scenario.id, about or scenario.about, scenario.clauses)
     return CallCase(heading, plane, tuple(each for step in steps for each in to_case_steps(step)))
 

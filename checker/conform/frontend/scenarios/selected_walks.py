@@ -73,19 +73,19 @@ def decode_walk(lines: Iterable[Line]) -> Scenario:
     """Convert the lines of one walk to a scenario."""
     heading, *steps = lines
     policies = Map({name: TopicPolicy(each) for name, each in heading["policies"].items()})
-    world = new_backend(heading["mode"], map(tuple, heading["vnodes"]), policies)
-    return Scenario(heading["walk"], world, tuple(map(_decode_step, steps)), (), heading["about"])
+    backend = new_backend(heading["mode"], map(tuple, heading["vnodes"]), policies)
+    return Scenario(heading["walk"], backend, tuple(map(_decode_step, steps)), (), heading["about"])
 
 
 def encode_walk(walk: Scenario) -> Iterator[Line]:
     """Yield the lines of one walk."""
-    world = walk.world
+    backend = walk.backend
     yield {
         "walk": walk.id,
         "about": walk.about,
-        "mode": world.mode,
-        "vnodes": [[vnode, token] for token, vnode in world.authority.ring],
-        "policies": {name: each.spread_by for name, each in sorted(world.policies.items())},
+        "mode": backend.mode,
+        "vnodes": [[vnode, token] for token, vnode in backend.authority.ring],
+        "policies": {name: each.spread_by for name, each in sorted(backend.policies.items())},
     }
     yield from map(_encode_step, walk.steps)
 

@@ -37,7 +37,7 @@ from malachi_model.checker.model.malachi.calls.operations import (
 from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, READS
 from malachi_model.checker.model.malachi.calls.rules import Function, Profile
 from malachi_model.checker.model.malachi.defects import reading
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -80,7 +80,7 @@ class FaultyBroker:
     title: str
     calls: Mapping[str, Run]
     """The defective implementations, by the name of the call that each replaces."""
-    hole: str = ""
+    protocol_bug: str = ""
     """The name of a known bug's counterexample, if this frontend only lacks the fix for it.
 
     Such a frontend follows the documented protocol, so it passes every scenario.
@@ -203,7 +203,7 @@ They need a wrapper because the function is not named like the call, or takes mo
 
 def defective_calls(name: str) -> Iterator[tuple[str, Run]]:
     """Yield the name and the defective implementation of each call that a defect changes."""
-    changes = FAULTS[name].changes
+    changes = DEFECTS_BY_NAME[name].changes
     for rule, fault in changes.items():
         if not callable(fault):
             continue
@@ -310,12 +310,12 @@ def broker_with_bug(
     ops: tuple[str, ...],
     mistake: Callable[[Run], Run],
     *,
-    hole: str = "",
+    bug: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
     """Build a defective frontend by wrapping each of the calls `ops` in `mistake`."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
-    return FaultyBroker(name, title, calls, hole, sentence)
+    return FaultyBroker(name, title, calls, bug, sentence)
 
 
 SEEDED = (
@@ -336,7 +336,7 @@ The conformance tests can only observe the second kind.
 def broker_with_defect(name: str) -> FaultyBroker:
     """Return the defective frontend that has the named seeded defect."""
     played = PLAYED_AS.get(name, name)
-    fault = FAULTS.get(name, FAULTS[played])
+    fault = DEFECTS_BY_NAME.get(name, DEFECTS_BY_NAME[played])
     sentence = fault.change[:1].upper() + fault.change[1:]
     return FaultyBroker(name, fault.title, dict(defective_calls(played)), sentence=sentence)
 
@@ -363,8 +363,8 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         stall_before_empty,
         sentence="A consumer in a gap stays there for ever when the next segment is empty",
     ),
-    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, unchanged_call, hole="F49"),
-    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, unchanged_call, hole="F6"),
+    broker_with_bug("P3", "LATE-SEAL-HIDES-THE-HEAD", BOTH, unchanged_call, bug="F49"),
+    broker_with_bug("P4", "REFUSED-HEAD-BELIEVED", PRODUCES, unchanged_call, bug="F6"),
     broker_with_bug(
         "P5",
         "UNKNOWN-LOSS-UNSAID",
@@ -379,7 +379,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
         crash_without_replicas,
         sentence="A segment without replicas makes the call crash",
     ),
-    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, hole="F23"),
+    broker_with_bug("P7", "REFUSED-MOVE-FOLLOWED", HEALS, unchanged_call, bug="F23"),
 )
 
 

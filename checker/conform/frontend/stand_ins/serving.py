@@ -80,7 +80,7 @@ class HarnessEffects(environment.Environment):
                     view = self._view_after(view, effect.command)
                 case "keep":
                     pass
-        return Performed(self.world, answer, view)
+        return Performed(self.backend, answer, view)
 
     def _send_request(self, kind: str, args: Term) -> Term:
         """Send an effect to the harness, and return the value of its answer."""
@@ -103,7 +103,7 @@ class HarnessEffects(environment.Environment):
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Ask the harness for the topic policy with this name; None if there is none."""
-        answer = self.carry_out("policy", PolicyEffect(name), self.world.authority).answer
+        answer = self.carry_out("policy", PolicyEffect(name), self.backend.authority).answer
         assert answer is None or isinstance(answer, TopicPolicy)
         return answer
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.conform.roles.checking.evidence import Evidence, Flaw
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
 from malachi_model.checker.conform.roles.checking.positions import name_positions
 from malachi_model.checker.conform.roles.checking.shadows import comparison
 from malachi_model.checker.conform.roles.hosting.programs import event_text
@@ -36,7 +36,7 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import SegmentId
 
-CLAUSES: Mapping[type, str] = {
+SPEC_RULES: Mapping[type, str] = {
     m.ListTopics: "TGT-46",
     m.ListCopies: "TGT-46",
     m.Fence: "TGT-47",
@@ -260,7 +260,7 @@ class Duties(Evidence):
             if missing:
                 harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
                 details = comparison(self.name, sends, missing, [], sends)
-                raise ClauseError(CLAUSES[type(missing[0].message)], harm, details)
+                raise RuleViolationError(SPEC_RULES[type(missing[0].message)], harm, details)
         self.wanted += (
             it for it in due if isinstance(it.message, m.Fence) or _is_levelling(it.message)
         )
@@ -275,7 +275,7 @@ class Duties(Evidence):
             if self.ticks - since >= BACKLOG_ROUNDS:
                 harm = f"{self.name} has not sent a required message for {BACKLOG_ROUNDS} ticks"
                 details = comparison(self.name, sends, [send], [], ())
-                raise ClauseError(CLAUSES[type(send.message)], harm, details)
+                raise RuleViolationError(SPEC_RULES[type(send.message)], harm, details)
 
     def _is_sent(self, due: m.Send) -> bool:
         """Whether a message has left recently. How often a node repeats it is its own choice."""

@@ -13,7 +13,7 @@ with a request id of its own.
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
 from malachi_model.checker.conform.roles.hosting.programs import event_text
 from malachi_model.checker.model.target.playing.wording import envelope_text
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, roles_in
@@ -101,7 +101,7 @@ class Evidence:
         """Raise the ClauseError for a message that may not be sent."""
         harm = f"at {event_text(event)}, {self.name} sends a message that {flaw.reason}"
         shown = f"forbidden: {envelope_text(self.name, *send)}"
-        raise ClauseError(flaw.clauses, harm, [shown, *details])
+        raise RuleViolationError(flaw.clauses, harm, [shown, *details])
 
     def _note_received(self, message: m.Message) -> None:
         """Keep a received message as evidence, if it can justify a later one."""

@@ -21,7 +21,7 @@ from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.conform.roles.checking.evidence import Evidence, Flaw, whole_request
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
 from malachi_model.checker.conform.roles.checking.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.checking.shadows import cause_of, comparison
 from malachi_model.checker.conform.roles.hosting.programs import event_text
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 DECISIVE = m.Append | m.Read | m.Locate | m.Operate | m.Forward | m.ListCopies | m.Response
 """The messages that a job may send for the first time only when they are due."""
 WITH_SUSPECTS = m.OpenSegment | m.Forward
-LATER_CLAUSES: dict[type, str] = {
+LATER_SPEC_RULES: dict[type, str] = {
     m.Produce: "TGT-61",
     m.Consume: "TGT-62, TGT-63",
     m.Commit: "TGT-62",
@@ -209,16 +209,16 @@ class JobShadows(Evidence):
         if request is None or isinstance(message, m.RecordSeal):
             return
         if request not in self.requests:
-            clause, flaw = "TGT-35", "is for a request that has no job"
+            rule_id, flaw = "TGT-35", "is for a request that has no job"
         elif isinstance(message, DECISIVE) and request not in addressed:
-            clause, flaw = "TGT-37", "follows from no reply to its own request"
+            rule_id, flaw = "TGT-37", "follows from no reply to its own request"
         elif isinstance(message, WITH_SUSPECTS) and not all(
             map(self._may_suspect, message.suspects)
         ):
-            clause, flaw = "TGT-45", "suspects a broker without a recent reason"
+            rule_id, flaw = "TGT-45", "suspects a broker without a recent reason"
         else:
             return
-        self.forbid(event, send, Flaw(clause, flaw))
+        self.forbid(event, send, Flaw(rule_id, flaw))
 
     def _may_suspect(self, broker: Broker) -> bool:
         """Whether the frontend has had a recent reason to suspect a broker."""
@@ -254,10 +254,10 @@ class JobShadows(Evidence):
             )
             details += self._hash_hints(settings, progress.operation, missing, sends)
             harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
-            clauses = _clauses(cause_of(event), progress.operation)
-            if not self.is_first_revision and type(progress.operation) in LATER_CLAUSES:
-                clauses += f", {LATER_CLAUSES[type(progress.operation)]}"
-            raise ClauseError(clauses, harm, details)
+            rule_ids = _spec_rules(cause_of(event), progress.operation)
+            if not self.is_first_revision and type(progress.operation) in LATER_SPEC_RULES:
+                rule_ids += f", {LATER_SPEC_RULES[type(progress.operation)]}"
+            raise RuleViolationError(rule_ids, harm, details)
         progress.possible = []
         for outcome in kept:
             if outcome.jobs.running and outcome.jobs not in progress.possible:
@@ -508,7 +508,7 @@ def _unjustified(new: list[m.Send], outcome: Outcome) -> list[m.Send]:
     ]
 
 
-def _clauses(cause: object, operation: m.Operation) -> str:
+def _spec_rules(cause: object, operation: m.Operation) -> str:
     """Name the rules that decide a job's step."""
     by_event: dict[type, str] = {
         Tick: "TGT-45",

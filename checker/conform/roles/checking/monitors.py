@@ -24,12 +24,12 @@ class ProgramNode:
     """The stores of its cluster, also those that have not joined."""
 
 
-class ClauseError(Exception):
+class RuleViolationError(Exception):
     """Raised when a node's answer is not one that the rules allow."""
 
-    def __init__(self, clauses: str, harm: str, details: Sequence[str] = ()) -> None:
+    def __init__(self, rule_ids: str, harm: str, details: Sequence[str] = ()) -> None:
         super().__init__(harm)
-        self.clauses = clauses
+        self.clauses = rule_ids
         self.details = tuple(details)
 
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Generic, TypeVar
 
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError, ProgramNode
+from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
 from malachi_model.checker.conform.roles.hosting.programs import event_text
 from malachi_model.checker.model.common.terms import Term, to_json_bytes
 from malachi_model.checker.model.target.formats.envelopes import body_of
@@ -55,7 +55,7 @@ QUESTIONS = (
 """The messages that change nothing that is durable."""
 MOST_DIFFERENCES = 4
 LONGEST_VALUE = 160
-CLAUSES: Mapping[type, str] = {
+SPEC_RULES: Mapping[type, str] = {
     m.Append: "TGT-3 to TGT-6, TGT-8",
     m.Replicate: "TGT-7",
     m.Holds: "TGT-8",
@@ -80,8 +80,8 @@ CLAUSES: Mapping[type, str] = {
     m.Handover: "TGT-34",
 }
 """The rules that say what a node does at each kind of event."""
-LATER_CLAUSES: Mapping[type, str] = {
-    **CLAUSES,
+LATER_SPEC_RULES: Mapping[type, str] = {
+    **SPEC_RULES,
     m.Holds: "TGT-6, TGT-8",
     m.Remove: "TGT-13, TGT-14, TGT-53",
     m.Read: "TGT-15, TGT-62",
@@ -114,17 +114,17 @@ class Shadow(ABC, Generic[State]):
         self.exchange = program.exchange
         self.is_first_revision = program.revision == FIRST
         self.reference = roles_in(program.revision)
-        self.clauses_at = CLAUSES if self.is_first_revision else LATER_CLAUSES
+        self.spec_rules_at = SPEC_RULES if self.is_first_revision else LATER_SPEC_RULES
         self.sent: set[m.Send] = set()
 
     def step(self, node: Any, event: Event) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
         """Return the shadow after an event, and what the program sends. Raises ClauseError."""
         sends = self.exchange(event)
         after, due = self.follow(node, event, sends)
-        clauses = self.clauses(node, event, due)
+        rule_ids = self.clauses(node, event, due)
         if details := self._mismatch_lines(after, due, sends):
             details += self.hashes(after, event, due + sends)
-            raise self._wrong_answer(clauses, f"at {event_text(event)}", details)
+            raise self._wrong_answer(rule_ids, f"at {event_text(event)}", details)
         self.sent.update(sends)
         if not isinstance(cause_of(event), QUESTIONS):
             for question in self.probes(after, event):
@@ -134,7 +134,7 @@ class Shadow(ABC, Generic[State]):
                 if details := self._mismatch_lines(after, due_answers, answers):
                     details += self.hashes(after, event, due)
                     when = f"asked {type(question).__name__} after {event_text(event)}"
-                    raise self._wrong_answer(clauses, when, details)
+                    raise self._wrong_answer(rule_ids, when, details)
                 self.sent.update(answers)
         return after, tuple(send for send in sends if send.to != PROBE)
 
@@ -142,7 +142,7 @@ class Shadow(ABC, Generic[State]):
         """Return the shadow after an event, and what is wrong with the messages of that step."""
         try:
             after, due = self.follow(node, event, sends)
-        except ClauseError as error:
+        except RuleViolationError as error:
             return node, [f"{error} ({error.clauses})"]
         details = self._mismatch_lines(after, due, sends)
         self.sent.update(sends)
@@ -164,9 +164,9 @@ class Shadow(ABC, Generic[State]):
             return []
         return comparison(self.name, sends, missing, wrong, extra)
 
-    def _wrong_answer(self, clauses: str, when: str, details: Sequence[str]) -> ClauseError:
+    def _wrong_answer(self, rule_ids: str, when: str, details: Sequence[str]) -> RuleViolationError:
         """Return the error for an answer that violates these rules."""
-        return ClauseError(clauses, f"{when}, {self.name} gives a wrong answer", details)
+        return RuleViolationError(rule_ids, f"{when}, {self.name} gives a wrong answer", details)
 
     def hashes(self, _node: State, _event: Event, _sends: m.Sends) -> Iterator[str]:
         """Yield hints for the report, if a wrong hash could explain a wrong answer. Here, none."""
@@ -289,7 +289,7 @@ class StoreShadow(Shadow[Store]):
             case m.Tail(segment):
                 return "TGT-11" if segment.seal is None else "TGT-12"
             case cause:
-                return self.clauses_at[type(cause)]
+                return self.spec_rules_at[type(cause)]
 
     def probes(self, node: Store, event: Event) -> Iterator[m.Message]:
         """Ask for the inventory, and after a restart or a removal for records and markers."""

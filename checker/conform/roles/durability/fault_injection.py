@@ -23,7 +23,7 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
 from malachi_model.checker.conform.roles.durability import power_losses, stories, successors
 from malachi_model.checker.conform.roles.durability.damage import (
     FileDamage,
@@ -464,7 +464,7 @@ class DurabilityTest:
             try:
                 if not _kill_in_step(history, last):
                     return
-            except (ClauseError, ProgramError) as error:
+            except (RuleViolationError, ProgramError) as error:
                 outcome.problem = _wrong_answer(history, error)
                 return
             harm = Recovery(self._programs, history, history.now).check()
@@ -493,11 +493,11 @@ def _step_line(history: History, step: int) -> str:
     return f"In step {step + 1}, {history.name} handles {_events_text(history.steps[step])}."
 
 
-def _wrong_answer(history: History, error: ClauseError | ProgramError) -> Problem:
+def _wrong_answer(history: History, error: RuleViolationError | ProgramError) -> Problem:
     """Return the problem of a node that goes wrong in its workload, before any fault."""
     story = [_step_line(history, len(history.steps) - 1)] if history.steps else []
     programs = history.programs
-    if isinstance(error, ClauseError):
+    if isinstance(error, RuleViolationError):
         rule, harm = error.clauses, Harm(str(error), error.details)
     else:
         rule, harm = LINES, Harm(str(error))

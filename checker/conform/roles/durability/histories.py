@@ -19,7 +19,11 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Any
 
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError, Exchange, ProgramNode
+from malachi_model.checker.conform.roles.checking.monitors import (
+    Exchange,
+    ProgramNode,
+    RuleViolationError,
+)
 from malachi_model.checker.conform.roles.checking.shadows import (
     PROBE,
     Shadow,
@@ -262,11 +266,13 @@ class History:
         """Return those of some states that differ in a durable field."""
         return list({crashed(node, self.layout.revision): node for node in states}.values())
 
-    def _wrong_answers(self, events: Step, details: Sequence[str]) -> ClauseError:
+    def _wrong_answers(self, events: Step, details: Sequence[str]) -> RuleViolationError:
         """Return the error for wrong answers to events that were in progress together."""
         named = "; ".join(map(event_text, events))
         harm = f"with no Flush between the events {named}, {self.name} gives wrong answers"
-        return ClauseError("the rule that a pending answer is only sent later", harm, details)
+        return RuleViolationError(
+            "the rule that a pending answer is only sent later", harm, details
+        )
 
 
 def _is_read(event: Event) -> bool:

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.conform.roles.checking.monitors import ClauseError
+from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
 from malachi_model.checker.conform.roles.durability.file_system import (
     Change,
     Content,
@@ -100,7 +100,7 @@ class Recording:
     asked_for_ring: bool = False
     """Whether it tried to use io_uring, and did without."""
     last_inode: int = 0
-    error: ClauseError | ProgramError | None = None
+    error: RuleViolationError | ProgramError | None = None
     """Set if the workload ended early, because an answer was wrong or did not come."""
     origin: Origin | None = None
 
@@ -238,14 +238,14 @@ def _may_need_ring(translator: Translator) -> bool:
     return not has_written or translator.ring_request == translator.answers
 
 
-def play(history: History) -> ClauseError | ProgramError | None:
+def play(history: History) -> RuleViolationError | ProgramError | None:
     """Take all steps of a workload, and return what went wrong, if anything."""
     try:
         history.programs.handshake()
         history.programs.begin_run()  # The same process takes the workload, under any name.
         for step in history.script():
             history.take(step)
-    except (ClauseError, ProgramError) as error:
+    except (RuleViolationError, ProgramError) as error:
         return error
     except StartError as ended:
         return ProgramError("error/exit", str(ended), ended.complaints, history.programs.roles[0])

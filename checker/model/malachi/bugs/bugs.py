@@ -4,14 +4,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, Hole, hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    PROTOCOL_BUGS,
+    ProtocolBug,
+    protocol_bug_of,
+)
 from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, Status, status_of
 
 
 @dataclass(frozen=True, slots=True)
 class Bug:
-    """A hole that Malachi's callers can reach, or another place where it does harm.
+    """A protocol bug that Malachi's callers can reach, or another place where it does harm.
 
     `bugs.toml` explains the fields.
     """
@@ -51,35 +55,48 @@ class Bug:
     deviating_run: str = ""
 
     @property
-    def hole(self) -> Hole | None:
-        """The flaw of the protocol behind this bug; None if the model has no such hole."""
-        return _HOLES.get(self.name)
+    def protocol_bug(self) -> ProtocolBug | None:
+        """The flaw of the protocol behind this bug; None if the model has no such protocol bug."""
+        return _PROTOCOL_BUGS.get(self.name)
 
 
-def reachable_findings(hole: Hole) -> list[Status]:
-    """Return the statuses of a hole's findings that can happen in today's Malachi."""
-    return [STATUSES[each] for each in hole.variants if STATUSES[each].is_reachable]
+def reachable_findings(bug: ProtocolBug) -> list[Status]:
+    """Return the statuses of a bug's findings that can happen in today's Malachi."""
+    return [STATUSES[each] for each in bug.variants if STATUSES[each].is_reachable]
 
 
 def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
-    """Build a `Bug` from its entry in `bugs.toml` and from the hole of the same name, if any."""
+    """Build a `Bug` from its entry in `bugs.toml` and from the protocol bug
+    of the same name, if any.
+    """
     entry = {
         **entry,
         "places": {place: fault for place, (_, fault) in entry["places"].items()},
         "lines": {place: line for place, (line, _) in entry["places"].items()},
     }
-    if (hole := _HOLES.get(name)) is None:
+    if (protocol_bug := _PROTOCOL_BUGS.get(name)) is None:
         return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
-    repairs = in_plan_order(it for each in reachable_findings(hole) for it in each.repairs)
-    fields = {"seen_as": hole.seen_as, "evidence": status_of(hole).evidence, **entry}
-    return Bug(name, hole.title, repairs=repairs, **fields)
+    repairs = in_plan_order(it for each in reachable_findings(protocol_bug) for it in each.repairs)
+    fields = {
+        "seen_as": protocol_bug.seen_as,
+        "evidence": status_of(protocol_bug).evidence,
+        **entry,
+    }
+    return Bug(name, protocol_bug.title, repairs=repairs, **fields)
 
 
 def bug_shown_by(finding: str) -> Bug | None:
-    """Return the bug of Malachi that a finding shows, whether or not it belongs to a hole."""
-    hole = hole_of(finding)
+    """Return the bug of Malachi that a finding shows, whether
+    or not it belongs to a protocol bug.
+    """
+    protocol_bug = protocol_bug_of(finding)
     return next(
-        (it for it in BUGS.values() if finding == it.finding or (hole and it.hole is hole)), None
+        (
+            it
+            for it in BUGS.values()
+            if finding == it.finding or (protocol_bug and it.protocol_bug is protocol_bug)
+        ),
+        None,
     )
 
 
@@ -89,7 +106,7 @@ def source_of(place: str) -> tuple[str, str]:
     return file, commit
 
 
-_HOLES = {each.name: each for each in CAUSES}
+_PROTOCOL_BUGS = {each.name: each for each in PROTOCOL_BUGS}
 REPOSITORY: str = LISTED["repository"]
 BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
 """Malachi's bugs by name, the worst first."""
@@ -99,8 +116,8 @@ NOT_FIRST: str = LISTED["not_first"]
 """Why a bug that does as much harm as those in `FIRST` is not among them."""
 FIXED: Mapping[str, str] = LISTED["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
-HOLES: tuple[Hole, ...] = (
-    *(each.hole for each in BUGS.values() if each.hole),
-    *(each for each in CAUSES if each.name not in BUGS),
+RANKED_PROTOCOL_BUGS: tuple[ProtocolBug, ...] = (
+    *(each.protocol_bug for each in BUGS.values() if each.protocol_bug),
+    *(each for each in PROTOCOL_BUGS if each.name not in BUGS),
 )
-"""All holes: first those that Malachi has today, in the order of `BUGS`."""
+"""All protocol bugs: first those that Malachi has today, in the order of `BUGS`."""

@@ -17,27 +17,27 @@ Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
 
 
 @dataclass(frozen=True, slots=True)
-class Hole:
-    """One hole of the protocol, with the findings that show it."""
+class ProtocolBug:
+    """One bug of the protocol, with the findings that show it."""
 
     name: str
     title: str
     way: str
-    """The most likely way in which the hole is triggered in production."""
+    """The most likely way in which the bug is triggered in production."""
     seen_as: str
     likelihood: Likelihood
     because: str
     closed_by: str
-    """The clauses of the hole's repairs, in one paragraph."""
+    """The rules of the bug's repairs, in one paragraph."""
     variants: Mapping[str, str]
-    """For each finding of this hole, by name, what distinguishes it from the others."""
+    """For each finding of this bug, by name, what distinguishes it from the others."""
     repairs: tuple[str, ...] = ()
     breaks: tuple[str, ...] = ()
-    """The invariants of harm (the promises to users) that the hole is known to break."""
+    """The invariants of harm (the promises to users) that the bug is known to break."""
 
 
 def repair_in_words(name: str) -> str:
-    """Return a description of a repair: its clause, its step, and the repairs that it needs."""
+    """Return a description of a repair: its rule, its step, and the repairs that it needs."""
     repair = REPAIRS[name]
     needs = " and ".join(repairs_needed_by(name))
     step = f", step {STEPS[name]} of the plan" if name in STEPS else ""
@@ -45,29 +45,29 @@ def repair_in_words(name: str) -> str:
     return f"{said} Adopt it only with {needs}." if needs else said
 
 
-def _parse_hole(entry: dict[str, Any]) -> Hole:
+def _parse_protocol_bug(entry: dict[str, Any]) -> ProtocolBug:
     repairs = in_plan_order(entry["repairs"])
     lists = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
-    return Hole(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
+    return ProtocolBug(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
 
 
 _LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "protocol_bugs.toml")
-CAUSES: tuple[Hole, ...] = tuple(map(_parse_hole, _LISTED["cause"]))
-"""All known holes of the protocol, the most important first."""
+PROTOCOL_BUGS: tuple[ProtocolBug, ...] = tuple(map(_parse_protocol_bug, _LISTED["bug"]))
+"""All known bugs of the protocol, the most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
 """For each finding that needs a broken assumption, the name of that assumption."""
 
 
-def hole_of(finding: str) -> Hole | None:
-    """Return the hole that causes a finding, or None if a broken assumption causes it."""
-    return next((cause for cause in CAUSES if finding in cause.variants), None)
+def protocol_bug_of(finding: str) -> ProtocolBug | None:
+    """Return the bug that causes a finding, or None if a broken assumption causes it."""
+    return next((bug for bug in PROTOCOL_BUGS if finding in bug.variants), None)
 
 
-def holes_with_invariants(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return each known hole named in `holes`, with the invariants that it breaks."""
-    return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)
+def bugs_with_invariants(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each known bug named in `bugs`, with the invariants that it breaks."""
+    return tuple((each.name, each.breaks) for each in PROTOCOL_BUGS if each.name in bugs)
 
 
-def open_holes(repairs: Collection[str]) -> list[Hole]:
-    """Return the holes that these repairs do not close."""
-    return [it for it in CAUSES if not (it.repairs and {*it.repairs} <= {*repairs})]
+def open_bugs(repairs: Collection[str]) -> list[ProtocolBug]:
+    """Return the bugs that these repairs do not close."""
+    return [it for it in PROTOCOL_BUGS if not (it.repairs and {*it.repairs} <= {*repairs})]

@@ -1,4 +1,4 @@
-"""Records whether each hole and finding can happen in today's Malachi: see `today.toml`.
+"""Records whether each bug and finding can happen in today's Malachi: see `today.toml`.
 
 That depends on how Malachi really calls its frontend, which differs from its documentation.
 """
@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
-    CAUSES,
-    Hole,
-    holes_with_invariants,
+    PROTOCOL_BUGS,
+    ProtocolBug,
+    bugs_with_invariants,
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.support.inputs import shipped_toml
@@ -73,9 +73,9 @@ class Status:
         return f"{said}: {self.note}" if self.note else said
 
 
-def _parse_status(cause: Hole, finding: str, entry: Mapping[str, Any]) -> Status:
+def _parse_status(bug: ProtocolBug, finding: str, entry: Mapping[str, Any]) -> Status:
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
-    repairs = in_plan_order(entry.get("repairs", cause.repairs))
+    repairs = in_plan_order(entry.get("repairs", bug.repairs))
     return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
 
 
@@ -83,31 +83,31 @@ _LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "today.toml")
 VERSION: str = _LISTED["version"]
 """The newest version of Malachi at which a file was read; other files were read at older ones."""
 STATUSES: Mapping[str, Status] = {
-    finding: _parse_status(cause, finding, _LISTED["findings"][finding])
-    for cause in CAUSES
-    for finding in cause.variants
+    finding: _parse_status(bug, finding, _LISTED["findings"][finding])
+    for bug in PROTOCOL_BUGS
+    for finding in bug.variants
 }
-"""The status in today's Malachi of each finding that belongs to a hole, by the finding's name."""
+"""The status in today's Malachi of each finding that belongs to a bug, by the finding's name."""
 
 
-def status_of(hole: Hole) -> Status:
-    """Return a hole's status in today's Malachi, which is the status of one of its findings.
+def status_of(bug: ProtocolBug) -> Status:
+    """Return a bug's status in today's Malachi, which is the status of one of its findings.
 
     If some findings can happen today, the one with the strongest evidence is chosen. Otherwise the
-    one with the weakest evidence is chosen, because ruling out the hole depends on it.
+    one with the weakest evidence is chosen, because ruling out the bug depends on it.
     """
-    variants = [STATUSES[each] for each in hole.variants]
+    variants = [STATUSES[each] for each in bug.variants]
     choose = min if any(each.is_reachable for each in variants) else max
     return choose(variants, key=lambda each: each.rank)
 
 
-ABSENT_HOLES = frozenset(each.name for each in CAUSES if not status_of(each).is_in_code)
-"""The holes of the documented protocol that today's Malachi does not have."""
+ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
+"""The bugs of the documented protocol that today's Malachi does not have."""
 
 
-def holes_open_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return each named hole that Malachi's code has, with the invariants that it breaks."""
+def bugs_open_today(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each named bug that Malachi's code has, with the invariants that it breaks."""
     return tuple(
-        (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))
-        for hole, breaks in holes_with_invariants(set(holes) - ABSENT_HOLES)
+        (bug, (*breaks, *_LISTED["also_breaks"].get(bug, ())))
+        for bug, breaks in bugs_with_invariants(set(bugs) - ABSENT_BUGS)
     )

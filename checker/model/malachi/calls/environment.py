@@ -1,8 +1,8 @@
 """Simulates the control plane, the stores and the policies with which a frontend talks.
 
 A request that a call sends to them is called an effect. Their state is an immutable `Backend`. A
-call runs in an `Environment`, which updates the world for each request, injects faults, and records
-each request with its answer.
+call runs in an `Environment`, which updates the backend for each request, injects faults, and
+records each request with its answer.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -263,47 +263,47 @@ def new_backend(
 
 
 def with_plane_history(
-    world: Backend, view: View, commands: Iterable[tuple[Command, Millis | None]]
+    backend: Backend, view: View, commands: Iterable[tuple[Command, Millis | None]]
 ) -> Backend:
     """Return the environment with `view` as its control plane, built by `commands`."""
     told = None
     for command, now in commands:
         told = CommandLink(told, command, now)
-    return replace(world, authority=view, told=told)
+    return replace(backend, authority=view, told=told)
 
 
 class Performed(NamedTuple):
     """The result of one request: the new control plane and stores, the answer, and the new view."""
 
-    world: Backend
+    backend: Backend
     answer: Answer
     view: View | None = None
     """The caller's new view; None if the request is not a command."""
 
 
 def perform_request(
-    world: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
+    backend: Backend, effect: Effect, fault: Injected | None, view: View, now: Millis | None
 ) -> Performed:
     """Perform a frontend's command, append, read or policy lookup, with any injected fault."""
     match effect:
         case CommandEffect(command):
             if fault is None:
-                return _submit_command(world, command, view, now)
+                return _submit_command(backend, command, view, now)
             # Whether the command took, and whether a view comes back, is the fault's to say.
-            after = _apply_unanswered(world, command, now) if fault.is_applied else world
+            after = _apply_unanswered(backend, command, now) if fault.is_applied else backend
             if fault.authority is not None:
                 after = replace(after, authority=fault.authority)
             answer = CommandAnswer(injected_answer(fault), fault.view)
-            seen = view_after_reply(fault.view, view, command, now, world.repairs)
+            seen = view_after_reply(fault.view, view, command, now, backend.repairs)
             return Performed(after, answer, seen)
         case ReplicateEffect():
-            return _append_batch(world, effect, fault)
+            return _append_batch(backend, effect, fault)
         case ReadEffect():
-            log = log_at(world, effect.segment, effect.primary)
+            log = log_at(backend, effect.segment, effect.primary)
             found = Eof() if log is None else store.read(log, effect.offset, effect.max)
-            return Performed(world, found if fault is None else injected_answer(fault))
+            return Performed(backend, found if fault is None else injected_answer(fault))
         case PolicyEffect(name):
-            return Performed(world, world.policies.get(name))
+            return Performed(backend, backend.policies.get(name))
 
 
 def injected_answer(fault: Injected) -> Any:  # noqa: ANN401 # a reply to an effect of its kind
@@ -325,100 +325,110 @@ def view_after_reply(
             return view
 
 
-def _submit_command(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
+def _submit_command(
+    backend: Backend, command: Command, view: View, now: Millis | None
+) -> Performed:
     """Apply a command to the view and, unless the mode is `memory`, to the control plane."""
-    if world.repairs:
-        return _submit_repaired(world, command, view, now)
-    match world.mode:
+    if backend.repairs:
+        return _submit_repaired(backend, command, view, now)
+    match backend.mode:
         case "memory":
             view, reply = commanding.in_memory(view, command, now)
-            return Performed(world, CommandAnswer(reply, "apply"), view)
+            return Performed(backend, CommandAnswer(reply, "apply"), view)
         case "authoritative":
-            authority, view, reply = commanding.authoritative(world.authority, view, command, now)
-            after = with_plane(world, authority, command, now)
+            authority, view, reply = commanding.authoritative(backend.authority, view, command, now)
+            after = with_plane(backend, authority, command, now)
             return Performed(after, CommandAnswer(reply, Installed(authority)), view)
         case "raft":
-            authority, view, reply = commanding.raft(world.authority, view, command, now)
-            after = with_plane(world, authority, command, now)
+            authority, view, reply = commanding.raft(backend.authority, view, command, now)
+            after = with_plane(backend, authority, command, now)
             return Performed(after, CommandAnswer(reply, "apply"), view)
 
 
-def _submit_repaired(world: Backend, command: Command, view: View, now: Millis | None) -> Performed:
-    """Like `_submit_command`, but decide the command with the repairs of `world`."""
-    own, reply = _apply_to_view(world, view, command, now)
-    if world.mode == "memory":
-        return Performed(world, CommandAnswer(reply, "apply"), own)
-    authority, reply = _apply_to_view(world, world.authority, command, now)
-    after = with_plane(world, authority, command, now)
-    if world.mode == "raft":
+def _submit_repaired(
+    backend: Backend, command: Command, view: View, now: Millis | None
+) -> Performed:
+    """Like `_submit_command`, but decide the command with the repairs of `backend`."""
+    own, reply = _apply_to_view(backend, view, command, now)
+    if backend.mode == "memory":
+        return Performed(backend, CommandAnswer(reply, "apply"), own)
+    authority, reply = _apply_to_view(backend, backend.authority, command, now)
+    after = with_plane(backend, authority, command, now)
+    if backend.mode == "raft":
         return Performed(after, CommandAnswer(reply, "apply"), own)
     return Performed(after, CommandAnswer(reply, Installed(authority)), authority)
 
 
 def _apply_to_view(
-    world: Backend, view: View, command: Command, now: Millis | None
+    backend: Backend, view: View, command: Command, now: Millis | None
 ) -> tuple[View, CommandReply]:
     """Apply a command to `view` with the environment's repairs; return the new view and reply."""
-    send = vnodes.submit if world.mode == "raft" else vnodes.command
-    return decide_command(world.repairs, partial(send, now=now), view, command)
+    send = vnodes.submit if backend.mode == "raft" else vnodes.command
+    return decide_command(backend.repairs, partial(send, now=now), view, command)
 
 
-def _apply_unanswered(world: Backend, command: Command, now: Millis | None) -> Backend:
+def _apply_unanswered(backend: Backend, command: Command, now: Millis | None) -> Backend:
     """Apply a command whose reply is lost to the shared control plane, even in `memory` mode."""
-    authority, _ = _apply_to_view(world, world.authority, command, now)
-    return with_plane(world, authority, command, now)
+    authority, _ = _apply_to_view(backend, backend.authority, command, now)
+    return with_plane(backend, authority, command, now)
 
 
-def with_plane(world: Backend, authority: View, command: Command, now: Millis | None) -> Backend:
+def with_plane(backend: Backend, authority: View, command: Command, now: Millis | None) -> Backend:
     """Return the environment after `command` took the control plane to the state `authority`."""
-    if authority is world.authority:
-        return world
-    told = CommandLink(world.told, command, now)
+    if authority is backend.authority:
+        return backend
+    told = CommandLink(backend.told, command, now)
     return Backend(
-        world.mode, authority, told, world.logs, world.policies, world.copies, world.repairs
+        backend.mode,
+        authority,
+        told,
+        backend.logs,
+        backend.policies,
+        backend.copies,
+        backend.repairs,
     )
 
 
 def apply_outside_command(
-    world: Backend, command: Command, now: Millis | None = None
+    backend: Backend, command: Command, now: Millis | None = None
 ) -> tuple[Backend, CommandReply]:
     """Apply a third party's command to the control plane; return the new environment and reply."""
     if not isinstance(command, BeginMigration | EndMigration):
         send = partial(vnodes.command, now=now)
-        authority, reply = decide_command(world.repairs, send, world.authority, command)
-        return with_plane(world, authority, command, now), reply
-    owner = vnodes.route(world.authority, command.topic)
+        authority, reply = decide_command(backend.repairs, send, backend.authority, command)
+        return with_plane(backend, authority, command, now), reply
+    owner = vnodes.route(backend.authority, command.topic)
     if owner is None:
-        return world, NoVnode()
-    authority, reply = vnodes.submit_to(world.authority, owner, command)
-    return with_plane(world, authority, command, now), reply
+        return backend, NoVnode()
+    authority, reply = vnodes.submit_to(backend.authority, owner, command)
+    return with_plane(backend, authority, command, now), reply
 
 
-def _append_batch(world: Backend, effect: ReplicateEffect, fault: Injected | None) -> Performed:
+def _append_batch(backend: Backend, effect: ReplicateEffect, fault: Injected | None) -> Performed:
     """Append a batch at the stores; `fault` may drop it, limit its reach or change the answer."""
     segment_id, base, records = effect.segment, effect.base_offset, effect.records
     reached = None if fault is None else fault.followers
-    if reached is None and segment_id not in world.copies:
-        after, reply = append_to_log(world, segment_id, base, records)
+    if reached is None and segment_id not in backend.copies:
+        after, reply = append_to_log(backend, segment_id, base, records)
     else:
         after, reply = append_to_replicas(
-            world, segment_id, effect.replica_set, base, records, reached
+            backend, segment_id, effect.replica_set, base, records, reached
         )
     if fault is None or reached is not None:
         return Performed(after, reply)
-    return Performed(after if fault.is_applied else world, injected_answer(fault))
+    return Performed(after if fault.is_applied else backend, injected_answer(fault))
 
 
-def with_log(world: Backend, segment_id: SegmentId, log: Log) -> Backend:
+def with_log(backend: Backend, segment_id: SegmentId, log: Log) -> Backend:
     """Return the environment with a segment's log replaced, and its followers caught up.
 
     If the replicas are tracked separately, this is the primary's log. A follower then catches up if
     it is not fenced and holds a prefix of that log.
     """
-    logs, copies = world.logs.set(segment_id, log), world.copies
+    logs, copies = backend.logs.set(segment_id, log), backend.copies
     if segment_id in copies:
         held = copies[segment_id]
-        primary = primary_of(world, segment_id, min(held))
+        primary = primary_of(backend, segment_id, min(held))
         for broker, one in held.items():
             is_behind = not one.fenced and one.records == log.records[: len(one.records)]
             if broker == primary:
@@ -427,12 +437,18 @@ def with_log(world: Backend, segment_id: SegmentId, log: Log) -> Backend:
                 held = held.set(broker, replace(one, records=log.records))
         copies = copies.set(segment_id, held)
     return Backend(
-        world.mode, world.authority, world.told, logs, world.policies, copies, world.repairs
+        backend.mode,
+        backend.authority,
+        backend.told,
+        logs,
+        backend.policies,
+        copies,
+        backend.repairs,
     )
 
 
 def append_to_log(
-    world: Backend,
+    backend: Backend,
     segment_id: SegmentId,
     base: Offset,
     records: tuple[Record, ...],
@@ -440,38 +456,38 @@ def append_to_log(
     is_forced: bool = False,
 ) -> tuple[Backend, ReplicateReply]:
     """Append a batch and return the new environment and reply. `is_forced` ignores a fence."""
-    log = world.logs.get(segment_id) or Log(base)
+    log = backend.logs.get(segment_id) or Log(base)
     if is_forced:
         longer = store.append_past_latch(log, records)
-        return with_log(world, segment_id, longer), Appended(Offset(longer.end - 1))
+        return with_log(backend, segment_id, longer), Appended(Offset(longer.end - 1))
     longer, reply = store.append(log, records)
-    return with_log(world, segment_id, longer), reply
+    return with_log(backend, segment_id, longer), reply
 
 
 def fence_segment_log(
-    world: Backend, segment_id: SegmentId, base: Offset
+    backend: Backend, segment_id: SegmentId, base: Offset
 ) -> tuple[Backend, Offset, ByteSize]:
     """Fence a segment's log; return the new environment, the end offset and the byte size."""
-    log, end, size = store.fence(world.logs.get(segment_id) or Log(base))
-    return with_log(world, segment_id, log), end, size
+    log, end, size = store.fence(backend.logs.get(segment_id) or Log(base))
+    return with_log(backend, segment_id, log), end, size
 
 
-def drop_segment(world: Backend, segment_id: SegmentId) -> Backend:
+def drop_segment(backend: Backend, segment_id: SegmentId) -> Backend:
     """Return the environment with all copies of a segment deleted, including their fences."""
-    logs = without(world.logs, segment_id)
-    return replace(world, logs=logs, copies=without(world.copies, segment_id))
+    logs = without(backend.logs, segment_id)
+    return replace(backend, logs=logs, copies=without(backend.copies, segment_id))
 
 
-def log_at(world: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
+def log_at(backend: Backend, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
     """Return `broker`'s copy of a segment's log if copies are tracked, or else the primary's."""
-    held = world.copies.get(segment_id)
+    held = backend.copies.get(segment_id)
     if held is None or broker is None:
-        return world.logs.get(segment_id)
+        return backend.logs.get(segment_id)
     return held.get(broker)
 
 
 def append_to_replicas(
-    world: Backend,
+    backend: Backend,
     segment_id: SegmentId,
     replica_set: tuple[Broker, ...],
     base: Offset,
@@ -488,31 +504,31 @@ def append_to_replicas(
         raise MalformedError(
             f"the batch reaches {strange[0]!r}, which is not among its replicas {known}"
         )
-    held = copies_of(world, segment_id, replica_set, base)
+    held = copies_of(backend, segment_id, replica_set, base)
     followers = frozenset(replica_set) if reached is None else reached
     held, answer = store.append_with_quorum(held, replica_set, base, records, followers)
-    return with_copies(world, segment_id, held, replica_set[0]), answer
+    return with_copies(backend, segment_id, held, replica_set[0]), answer
 
 
 def fence_replica(
-    world: Backend, segment_id: SegmentId, broker: Broker, start: Offset
+    backend: Backend, segment_id: SegmentId, broker: Broker, start: Offset
 ) -> tuple[Backend, Offset, ByteSize]:
     """Fence one replica of a segment; return the new environment, the copy's end and size."""
-    held = copies_of(world, segment_id, (broker,), start)
+    held = copies_of(backend, segment_id, (broker,), start)
     log, end, size = store.fence(held.get(broker, Log(start)))
-    primary = primary_of(world, segment_id, broker)
-    return with_copies(world, segment_id, held.set(broker, log), primary), end, size
+    primary = primary_of(backend, segment_id, broker)
+    return with_copies(backend, segment_id, held.set(broker, log), primary), end, size
 
 
 def change_replica(
-    world: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
+    backend: Backend, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
 ) -> Backend:
     """Return the environment with one broker's copy of a segment truncated or overwritten.
 
     `records` is the number of records to keep, or the new records.
     """
-    start = start_of(world, segment_id)
-    held = copies_of(world, segment_id, (broker,), start)
+    start = start_of(backend, segment_id)
+    held = copies_of(backend, segment_id, (broker,), start)
     log = held.get(broker, Log(start))
     if isinstance(records, tuple):
         log = store.append_past_latch(replace(log, records=()), records)
@@ -520,47 +536,47 @@ def change_replica(
         raise MalformedError(f"holds is {records}, but {broker} has only {len(log.records)}")
     else:
         log = replace(log, records=log.records[:records])
-    primary = primary_of(world, segment_id, broker)
-    return with_copies(world, segment_id, held.set(broker, log), primary)
+    primary = primary_of(backend, segment_id, broker)
+    return with_copies(backend, segment_id, held.set(broker, log), primary)
 
 
 def copies_of(
-    world: Backend, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
+    backend: Backend, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
 ) -> Held:
     """Return each replica's log of a segment, by broker.
 
     If the replicas are not yet tracked separately, each gets the segment's single log.
     """
-    if segment_id in world.copies:
-        return world.copies[segment_id]
-    segment = listed_segment(world, segment_id)
-    log = world.logs.get(segment_id, Log(start))
+    if segment_id in backend.copies:
+        return backend.copies[segment_id]
+    segment = listed_segment(backend, segment_id)
+    log = backend.logs.get(segment_id, Log(start))
     return Map(dict.fromkeys((*(() if segment is None else segment.replica_set), *brokers), log))
 
 
-def with_copies(world: Backend, segment_id: SegmentId, held: Held, primary: Broker) -> Backend:
+def with_copies(backend: Backend, segment_id: SegmentId, held: Held, primary: Broker) -> Backend:
     """Return the environment with the logs of a segment's replicas replaced by `held`."""
-    logs = world.logs.set(segment_id, held[primary]) if primary in held else world.logs
-    return replace(world, logs=logs, copies=world.copies.set(segment_id, held))
+    logs = backend.logs.set(segment_id, held[primary]) if primary in held else backend.logs
+    return replace(backend, logs=logs, copies=backend.copies.set(segment_id, held))
 
 
-def primary_of(world: Backend, segment_id: SegmentId, broker: Broker) -> Broker:
+def primary_of(backend: Backend, segment_id: SegmentId, broker: Broker) -> Broker:
     """Return the primary that the control plane lists for a segment, or else `broker`."""
-    segment = listed_segment(world, segment_id)
+    segment = listed_segment(backend, segment_id)
     return segment.replica_set[0] if segment is not None and segment.replica_set else broker
 
 
-def start_of(world: Backend, segment_id: SegmentId) -> Offset:
+def start_of(backend: Backend, segment_id: SegmentId) -> Offset:
     """Return a segment's start offset: from its log, else from the control plane, else 0."""
-    segment, log = listed_segment(world, segment_id), world.logs.get(segment_id)
+    segment, log = listed_segment(backend, segment_id), backend.logs.get(segment_id)
     if log is not None:
         return log.start
     return Offset(0) if segment is None else segment.start_offset
 
 
-def listed_segment(world: Backend, segment_id: SegmentId) -> Segment | None:
+def listed_segment(backend: Backend, segment_id: SegmentId) -> Segment | None:
     """Return the control plane's entry for a segment, or None."""
-    return vnodes.merged(world.authority).segments.get(segment_id)
+    return vnodes.merged(backend.authority).segments.get(segment_id)
 
 
 class RoundTrip(NamedTuple):
@@ -568,7 +584,7 @@ class RoundTrip(NamedTuple):
 
     effect: Effect
     answer: Answer
-    world: Backend
+    backend: Backend
     is_true: bool = True
     """Whether the answer came from the control plane or store, and not from an injected fault."""
 
@@ -585,10 +601,10 @@ class Environment:
     """
 
     def __init__(
-        self, world: Backend, faults: Collection[Injected] = (), now: Millis | None = None
+        self, backend: Backend, faults: Collection[Injected] = (), now: Millis | None = None
     ) -> None:
         self.exchanges: list[RoundTrip] = []
-        self.world = world
+        self.backend = backend
         """The state of the control plane and the stores after the call's latest request."""
         self._script = FaultSchedule(faults)
         self.now = now
@@ -603,7 +619,7 @@ class Environment:
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Send a batch to its primary."""
         effect = as_effect(dispatch)
-        answer = self.carry_out("replicate", effect, self.world.authority).answer
+        answer = self.carry_out("replicate", effect, self.backend.authority).answer
         assert isinstance(answer, ReplicateReply)
         return answer
 
@@ -612,22 +628,22 @@ class Environment:
     ) -> ReadReply:
         """Read records from a broker's log of a segment."""
         effect = ReadEffect(broker, segment_id, offset, max_records)
-        answer = self.carry_out("read", effect, self.world.authority).answer
+        answer = self.carry_out("read", effect, self.backend.authority).answer
         assert isinstance(answer, ReadReply)
         return answer
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Look up a storage policy. Unlike other requests, a lookup is not recorded."""
-        return self.world.policies.get(name)
+        return self.backend.policies.get(name)
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
-        """Perform a request with any fault that is due, and update `world` and `exchanges`."""
+        """Perform a request with any fault that is due, and update `backend` and `exchanges`."""
         fault = self._script.next_fault(kind, effect)
-        settled = perform_request(self.world, effect, fault, view, self.now)
-        self.world = settled.world
+        settled = perform_request(self.backend, effect, fault, view, self.now)
+        self.backend = settled.backend
         answer = self.answer_for_caller(kind, effect, settled.answer)
         is_true = fault is None or fault.followers is not None
-        self.exchanges.append(RoundTrip(effect, answer, settled.world, is_true))
+        self.exchanges.append(RoundTrip(effect, answer, settled.backend, is_true))
         return settled if answer is settled.answer else settled._replace(answer=answer)
 
     def answer_for_caller(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:

@@ -26,10 +26,10 @@ KEYS = "0123456789_-"
 def demand_service(cluster: Cluster) -> None:
     """Tell the observer that from now on each frontend must serve all records and requests."""
     ranges = frozenset(vnodes.merged(cluster.control).ranges)
-    cluster.report(facts.ServiceDue(ranges, cluster.surroundings.now))
+    cluster.report(facts.LivenessRequired(ranges, cluster.surroundings.now))
 
 
-class Service:
+class LivenessScript:
     """The script lines that lead from the end of a run to its reads and writes without excuses."""
 
     def __init__(
@@ -103,7 +103,7 @@ class Service:
             yield "service is due"
 
     def lines_after_writes(self) -> Lines:
-        """If brokers are down, yield the script lines that bring them back and demand service."""
+        """If brokers are down, yield the script lines that bring them back and require liveness."""
         if self.down:
             yield "all brokers come back"
             yield from self._recovery_lines(frozenset())
@@ -121,7 +121,7 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     creation = [] if TOPIC in now.topics else [f"{first} creates t"]
     unwiped = now.callers.wipes.items() if creation else ()
     wipes = [it for each, it in unwiped if each.range_id.topic == TOPIC]
-    service = Service(now.setup, now.control, now.around, wipes)
+    liveness = LivenessScript(now.setup, now.control, now.around, wipes)
     keys = {it: [_key_in(now, one) for at, one in now.active if at.topic == it] for it in topics}
     if creation:
         keys[TOPIC] = ["0"]
@@ -133,17 +133,17 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     yield from asked
     yield from _fault_ending_lines(now) if now.is_random_run else ()
     yield from () if wipes else creation
-    yield from service.lines_before_reads()
+    yield from liveness.lines_before_reads()
     yield from (*creation, "things settle", "service is due") if wipes else ()
     yield from (*now.by_each_frontend(reads), *goes_on)
     if not now.callers.held:  # a waiting produce may open a segment on the brokers that returned
-        yield from service.lines_before_writes()
+        yield from liveness.lines_before_writes()
     yield from _write_lines(now, keys)
     if now.is_random_run and now.setup.options.spread_by:
         # A hard policy may have refused those writes. Once placement is possible, it may not.
         yield from _placement_restoring_lines(now)
         yield from _write_lines(now, keys, ending="v")
-    yield from service.lines_after_writes()
+    yield from liveness.lines_after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
     yield from (f"{first} sweeps{topic_suffix(each, 'in')}" for each in topics)

@@ -83,7 +83,7 @@ class JudgedRule:
         return self._last
 
 
-class _Judge:
+class _InvariantChecker:
     """Evaluates all invariants of harm on the outcomes of a step."""
 
     def __init__(self, rules: Mapping[str, JudgedRule], tolerance: Tolerance) -> None:
@@ -91,30 +91,30 @@ class _Judge:
         self._known: dict[Verdict, Verdicts] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
-        return _Judge, (self._rules, self._tolerance)
+        return _InvariantChecker, (self._rules, self._tolerance)
 
     def verdicts_per_outcome(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
         """Return the invariants' verdicts for each outcome of a step, in order."""
         ways = self._rules[step.name].outcomes_from(values)
-        return [self.excuse_holes(each.move[2]) for each in ways]
+        return [self.excuse_bugs(each.move[2]) for each in ways]
 
-    def excuse_holes(self, verdict: Verdict) -> Verdicts:
-        """Return a verdict as `Verdicts`, with violations that a hole explains moved to `known`."""
+    def excuse_bugs(self, verdict: Verdict) -> Verdicts:
+        """Return a verdict as `Verdicts`, with violations that a bug explains moved to `known`."""
         if verdict not in self._known:
-            holes = {
-                name: self._tolerance.hole_of(name, verdict.holes)
+            bugs = {
+                name: self._tolerance.protocol_bug_of(name, verdict.bugs)
                 for name in sorted(verdict.broken)
             }
-            known = tuple((name, hole) for name, hole in holes.items() if hole is not None)
+            known = tuple((name, bug) for name, bug in bugs.items() if bug is not None)
             broken = verdict.broken.difference(dict(known))
             self._known[verdict] = Verdicts(broken, verdict.met, known)
         return self._known[verdict]
 
     def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
-        """Return the verdicts of the step's outcomes that lead to `after`, with holes excused."""
+        """Return the verdicts of the step's outcomes that lead to `after`, with bugs excused."""
         ways = self._rules[step.name].outcomes_from([before[each] for each in step.reads])
         written = tuple(after[each] for each in step.writes)
-        return [self.excuse_holes(each.move[2]) for each in ways if each.outcome.values == written]
+        return [self.excuse_bugs(each.move[2]) for each in ways if each.outcome.values == written]
 
     def holds(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
         """Return whether the named invariant holds for a transition from `before` to `after`."""
@@ -138,27 +138,33 @@ def cluster_model(
     It also has the invariants of the repairs that are on, and `others`, which the space's
     verdicts may name. Each of `steps` is a name, a rule name and a guard.
     """
-    parts = space.names
+    variables = space.names
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
-    made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
-    judge, names = _Judge(rules, tolerance), frozenset(each.rule_name for each in made)
-    of_each, stepper = judge.verdicts_per_outcome, space.stepper
+    made = tuple(
+        Step(step, rule, variables, variables, rules[step], guard) for step, rule, guard in steps
+    )
+    checker, names = _InvariantChecker(rules, tolerance), frozenset(each.rule_name for each in made)
+    of_each, stepper = checker.verdicts_per_outcome, space.stepper
     monitored = monitored_names(stepper.rules.repairs, stepper.setup.is_today)
     invariants = tuple(
         StepLaw(
-            law,
+            checked_invariant,
             clause_cited(invariant),
             in_words(invariant),
             names,
-            partial(judge.holds, law),
-            partial(judge.meets_precondition, law),
+            partial(checker.holds, checked_invariant),
+            partial(checker.meets_precondition, checked_invariant),
             together=of_each,
         )
-        for law, invariant in (*INVARIANTS.items(), *OF_REPAIRS.items(), *others.items())
-        if law not in OF_REPAIRS or law in monitored
+        for checked_invariant, invariant in (
+            *INVARIANTS.items(),
+            *OF_REPAIRS.items(),
+            *others.items(),
+        )
+        if checked_invariant not in OF_REPAIRS or checked_invariant in monitored
     )
-    initial = dict(zip(parts, space.values_of(space.first), strict=True))
-    own = _OwnSearch(space, made, judge, tolerance)
+    initial = dict(zip(variables, space.values_of(space.first), strict=True))
+    own = _OwnSearch(space, made, checker, tolerance)
     return Model(name, initial, made, step_laws=invariants, bounds=bounds, own_search=own)
 
 
@@ -168,21 +174,21 @@ class _OwnSearch:
 
     space: Space
     steps: tuple[Step, ...]
-    judge: _Judge
+    checker: _InvariantChecker
     tolerance: Tolerance
 
     def __call__(self, model: Model, limits: Any) -> Any:  # noqa: ANN401 - see `Model.own_search`
         if model.steps is not self.steps:
             return None
-        return create_cluster_search(model, limits, self.space, self.judge.excuse_holes)
+        return create_cluster_search(model, limits, self.space, self.checker.excuse_bugs)
 
 
 def go_on_after(model: Model, skipped: Collection[str]) -> None:
     """Let the runs of a new cluster model go on after they break one of these invariants.
 
-    A violation that a known hole explains still ends its run. Other models stay as they are.
+    A violation that a known bug explains still ends its run. Other models stay as they are.
     """
     if isinstance(own := model.own_search, _OwnSearch):
-        own.space.stepper.is_skipped = lambda name, holes: (
-            name in skipped and own.tolerance.hole_of(name, holes) is None
+        own.space.stepper.is_skipped = lambda name, bugs: (
+            name in skipped and own.tolerance.protocol_bug_of(name, bugs) is None
         )

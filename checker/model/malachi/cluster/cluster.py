@@ -24,7 +24,7 @@ the random runs need no such lists. In each state they choose among the lines th
     order    an order to a broker             likewise, but as with `later` unless the act is atomic
 
 A step `report`s *facts* to the observer, which judges what clients see. It `emit`s *happenings*,
-which show internals, to the detectors of holes and the monitors of repairs.
+which show internals, to the detectors of bugs and the monitors of repairs.
 """
 
 import re
@@ -32,7 +32,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, Concatenate, Literal, NamedTuple, ParamSpec, TypeVar
 
 from malachi_model.checker.model.malachi.calls.rules import NOW, Copies, Rules
-from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_holes
+from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -155,9 +155,9 @@ def arrival(function: Function) -> Function:
 class Cluster:
     """A mutable copy of the cluster's state, on which one script line or message is run."""
 
-    def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
+    def __init__(self, setup: Setup, rules: Rules, variables: Sequence[Hashable]) -> None:
         self.setup, self.rules = setup, rules
-        self.parts: list[Any] = list(parts)
+        self.variables: list[Any] = list(variables)
         """The components of the state: the frontends, and then those named in `SHARED`."""
         self.name, self._own = "", 0
         """The name and index of the frontend that runs the current step."""
@@ -208,56 +208,56 @@ class Cluster:
         self.name, self._own = name, self.setup.frontends.index(name)
         self.report(facts.Acting(name))
 
-    # The parts
+    # The variables
 
     @property
     def front(self) -> Frontend:
         """The frontend that runs the current step."""
-        front: Frontend = self.parts[self._own]
+        front: Frontend = self.variables[self._own]
         return front
 
     @front.setter
     def front(self, front: Frontend) -> None:
         before = self.front
         if front is not before:
-            self.parts[self._own] = front
+            self.variables[self._own] = front
         self.emit(Turned(before, front))
 
     @property
     def control(self) -> View:
         """The true state of the control plane."""
-        view: View = self.parts[CONTROL]
+        view: View = self.variables[CONTROL]
         return view
 
     @control.setter
     def control(self, view: View) -> None:
-        self.parts[CONTROL] = view
+        self.variables[CONTROL] = view
 
     @property
     def disks(self) -> Disks:
         """Every copy of every segment."""
-        disks: Disks = self.parts[DISKS]
+        disks: Disks = self.variables[DISKS]
         return disks
 
     @property
     def surroundings(self) -> Surroundings:
         """The environment: the clocks, and the current failures of nodes."""
-        surroundings: Surroundings = self.parts[SURROUNDINGS]
+        surroundings: Surroundings = self.variables[SURROUNDINGS]
         return surroundings
 
     @property
     def callers(self) -> Callers:
         """The remaining state, such as waiting produces, pending reads and cursors."""
-        callers: Callers = self.parts[CALLERS]
+        callers: Callers = self.variables[CALLERS]
         return callers
 
     def set_surroundings(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of `surroundings`, which holds the clocks and node failures."""
-        self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
+        self.variables[SURROUNDINGS] = replace(self.surroundings, **changes)
 
     def set_callers(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of `callers`."""
-        self.parts[CALLERS] = replace(self.callers, **changes)
+        self.variables[CALLERS] = replace(self.callers, **changes)
 
     @property
     def now(self) -> Millis:
@@ -383,10 +383,10 @@ class Cluster:
         self.facts.append(fact)
 
     def emit(self, happening: Happening) -> None:
-        """Pass a happening to the hole detectors and the monitors, and report what they find."""
+        """Pass a happening to the bug detectors and the monitors, and report what they find."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
-        for hole in triggered_holes(self, happening):
-            self.report(facts.HoleOpened(hole, unless_heard))
+        for bug in triggered_bugs(self, happening):
+            self.report(facts.BugTriggered(bug, unless_heard))
         for result in self.monitors.check(self, happening):
             self.report(result)
 
@@ -551,9 +551,9 @@ class Cluster:
         elif change.broker in copies:
             copies = copies.delete(change.broker)
         if copies:
-            self.parts[DISKS] = self.disks.set(change.segment_id, copies)
+            self.variables[DISKS] = self.disks.set(change.segment_id, copies)
         elif change.segment_id in self.disks:
-            self.parts[DISKS] = self.disks.delete(change.segment_id)
+            self.variables[DISKS] = self.disks.delete(change.segment_id)
         old, new = (() if each is None else each.records for each in (change.before, change.log))
         self._has_lost |= new[: len(old)] != old
 

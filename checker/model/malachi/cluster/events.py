@@ -50,7 +50,7 @@ class Happened(NamedTuple):
 class Traced(Cluster):
     """A cluster that records its events in `events`. A refresh or a restart is a single event."""
 
-    def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
+    def __init__(self, setup: Setup, rules: Rules, variables: Sequence[Hashable]) -> None:
         self.plain = rules
         """The functions of the reference, without recording. `make_call` runs them by default."""
         changes = {
@@ -61,7 +61,7 @@ class Traced(Cluster):
             "orphaned_fence_plan": self._traced_orphan_plan,
         }
         super().__init__(
-            setup, with_changes(intercept_calls(rules, self._make_traced_call), changes), parts
+            setup, with_changes(intercept_calls(rules, self._make_traced_call), changes), variables
         )
         self._events: list[Happened] = []
         self._moment = Instant(self.control, self.disks)

@@ -1,7 +1,7 @@
-"""Detects the moment at which a run triggers a hole: a known flaw of the documented protocol.
+"""Detects the moment at which a run triggers a bug: a known flaw of the documented protocol.
 
 Each detector looks at one kind of internal event, and returns whether a repair would have prevented
-it. A violation is attributed to a hole only if the hole was triggered earlier in the run, and that
+it. A violation is attributed to a bug only if the bug was triggered earlier in the run, and that
 repair is off.
 """
 
@@ -43,7 +43,7 @@ RESHAPES = (commands.SplitRange, commands.MergeRanges)
 
 
 class Cluster(Protocol):
-    """The members of `cluster.Cluster` that the detectors of holes read."""
+    """The members of `cluster.Cluster` that the detectors of bugs read."""
 
     name: str
     setup: Setup
@@ -77,24 +77,24 @@ class Cluster(Protocol):
 
 
 class Opening(NamedTuple):
-    """One way to trigger a known hole of the protocol, with the function that detects it."""
+    """One way to trigger a known bug of the protocol, with the function that detects it."""
 
-    hole: str
+    protocol_bug: str
     repair: str
     """The repair that prevents this trigger, or makes it harmless."""
     notices: Callable[[Any, Cluster], bool]
 
 
 OPENINGS: list[tuple[type, Opening]] = []
-"""All detectors of known holes, each with the class of internal event that it inspects."""
+"""All detectors of known bugs, each with the class of internal event that it inspects."""
 
 
-def detects(hole: str, repair: str) -> Callable[[Notices], Notices]:
-    """Return a decorator that registers a detector of `hole`, which runs unless `repair` is on."""
+def detects(bug: str, repair: str) -> Callable[[Notices], Notices]:
+    """Return a decorator that registers a detector of `bug`, which runs unless `repair` is on."""
 
     def register(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
-        OPENINGS.append((kind, Opening(hole, repair, function)))
+        OPENINGS.append((kind, Opening(bug, repair, function)))
         return function
 
     return register
@@ -102,22 +102,22 @@ def detects(hole: str, repair: str) -> Callable[[Notices], Notices]:
 
 @cache
 def _active_detectors(
-    repairs: frozenset[str], holes: frozenset[str] | None
+    repairs: frozenset[str], bugs: frozenset[str] | None
 ) -> dict[type, list[Opening]]:
-    """Return by event class the detectors of `holes` (None for all) whose repair is off."""
+    """Return by event class the detectors of `bugs` (None for all) whose repair is off."""
     found: dict[type, list[Opening]] = {}
     for kind, opening in OPENINGS:
-        if opening.repair not in repairs and (holes is None or opening.hole in holes):
+        if opening.repair not in repairs and (bugs is None or opening.protocol_bug in bugs):
             found.setdefault(kind, []).append(opening)
     return found
 
 
-def triggered_holes(cluster: Cluster, happening: object) -> Iterator[str]:
-    """Yield the names of the known holes that an internal event of the cluster triggers."""
-    detectors = _active_detectors(cluster.rules.repairs, cluster.setup.holes)
+def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[str]:
+    """Yield the names of the known bugs that an internal event of the cluster triggers."""
+    detectors = _active_detectors(cluster.rules.repairs, cluster.setup.bugs)
     for opening in detectors.get(type(happening), ()):
         if opening.notices(happening, cluster):
-            yield opening.hole
+            yield opening.protocol_bug
 
 
 # Views that the log has never had
@@ -486,7 +486,7 @@ def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
 
 @detects("unanswered-removal", "orphan-sweep")
 def order_is_lost(it: Missed, _cluster: Cluster) -> bool:  # noqa: ARG001 - it selects the event
-    """Return True: every lost order to a broker triggers the hole, as nobody repeats it."""
+    """Return True: every lost order to a broker triggers the bug, as nobody repeats it."""
     return True
 
 

@@ -25,7 +25,7 @@ def scripted_model(
     name: str, script: Script, faults: int, rules: Rules, tolerance: Tolerance = STRICT
 ) -> Model:
     """Return the model of a script, in which up to `faults` faults may happen."""
-    stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
+    stepper = Stepper(replace(script.setup, bugs=frozenset(dict(tolerance.bugs))), rules)
     space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
     return cluster_model(name, space, space.steps, script.in_words(faults), tolerance)
 
@@ -57,14 +57,14 @@ class ScriptSpace(Space):
                 guard = Guard((name, "faults", *earlier), _is_fault_allowed)
                 yield f"{name} meets a fault", "act with a fault", guard
 
-    def options_of(self, parts: Parts) -> Sequence[Option]:
+    def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return each unblocked actor's next task, also with a fault if one is allowed."""
-        named = dict(zip(self.names, parts, strict=False))
+        named = dict(zip(self.names, variables, strict=False))
         return [
             Option(
                 step,
-                self.stepper.intern_work(parts[actor][0], is_faulty=is_faulty),
-                partial(_remaining_work, parts, actor, is_faulty),
+                self.stepper.intern_work(variables[actor][0], is_faulty=is_faulty),
+                partial(_remaining_work, variables, actor, is_faulty),
             )
             for step, (actor, is_faulty) in enumerate(self._doers)
             for guard in [self.steps[step][2]]
@@ -82,14 +82,14 @@ def _is_fault_allowed(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ..
     return left > 0 and _is_actor_ready(own, *earlier)
 
 
-def _remaining_work(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
+def _remaining_work(variables: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
     """Return the pending tasks and fault budget after `actor` runs the first task of its list.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.
     """
     after: list[Any] = [
-        sent.mark_stale(each) if isinstance(each, tuple) else each for each in parts
+        sent.mark_stale(each) if isinstance(each, tuple) else each for each in variables
     ]
     after[actor] = sent.following + after[actor][1:] + sent.late
     if is_faulty:
@@ -138,8 +138,8 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
     """Return the events of the step's outcome that has the given label."""
     return [
         event
-        for stepper, parts, task, fault_at in tasks_in(step, before, label)
-        for event in Traced(stepper.setup, stepper.rules, parts).events_of_task(task, fault_at)
+        for stepper, variables, task, fault_at in tasks_in(step, before, label)
+        for event in Traced(stepper.setup, stepper.rules, variables).events_of_task(task, fault_at)
     ]
 
 

@@ -1,7 +1,7 @@
 """Checks the invariants of the repairs on the cluster's internal events.
 
 Each monitor takes one kind of event, and yields the arguments of each case that it shows to its
-invariant. The invariant's clause names the repair that puts it in force.
+invariant. The invariant's rule names the repair that puts it in force.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
@@ -37,7 +37,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repairs import HealedLog, MovedSegment, RememberingMetadata
 from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
 from malachi_model.spec import commands
-from malachi_model.spec.laws import repairs as laws
+from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, clause_cited, premise_of
 from malachi_model.spec.replies import Created, Migrating, Ok, Records, Refusal
@@ -158,7 +158,7 @@ class Monitors:
 # Views
 
 
-@monitor_for(laws.a_reply_leaves_the_logs_copy_of_its_topic)
+@monitor_for(invariants.a_reply_leaves_the_logs_copy_of_its_topic)
 def _answered_topic_cases(it: Returned, _: Cluster) -> Cases:
     """Return each answered command's topic, as the view and the control plane have it."""
     logs = {topic_of(each.command): log for each, log in it.replies if each.is_answered}
@@ -169,7 +169,7 @@ def _answered_topic_cases(it: Returned, _: Cluster) -> Cases:
     )
 
 
-@monitor_for(laws.a_refresh_keeps_what_replies_brought_and_replays_nothing)
+@monitor_for(invariants.a_refresh_keeps_what_replies_brought_and_replays_nothing)
 def _refreshed_topic_cases(it: Installed, _: Cluster) -> Cases:
     """Yield each topic that a refresh read, as the old view, the read and the new view have it."""
     brought, views = {*map(topic_of, it.since)}, (it.before, it.read, it.view)
@@ -178,7 +178,7 @@ def _refreshed_topic_cases(it: Installed, _: Cluster) -> Cases:
             yield *(_topic_data(each, topic) for each in views), topic in brought
 
 
-@monitor_for(laws.a_topic_that_a_reply_brought_is_journaled)
+@monitor_for(invariants.a_topic_that_a_reply_brought_is_journaled)
 def _journal_cases(it: Returned, _: Cluster) -> Cases:
     """Yield the topics that a call's replies updated, with those that it added to the journal."""
     brought = frozenset(
@@ -190,7 +190,7 @@ def _journal_cases(it: Returned, _: Cluster) -> Cases:
         yield brought, frozenset(map(topic_of, (it.after.journal or ())[len(it.before.journal) :]))
 
 
-@monitor_for(laws.a_topic_outlives_a_silent_vnode)
+@monitor_for(invariants.a_topic_outlives_a_silent_vnode)
 def _silent_vnode_cases(it: Installed, _: Cluster) -> Cases:
     """Yield each topic whose vnode did not answer a refresh, as it was before and after."""
     for topic in _topics_in_any([it.before]) if it.unread else ():
@@ -201,7 +201,7 @@ def _silent_vnode_cases(it: Installed, _: Cluster) -> Cases:
 # Produces
 
 
-@monitor_for(laws.a_segment_is_registered_at_the_listed_edge)
+@monitor_for(invariants.a_segment_is_registered_at_the_listed_edge)
 def _registration_cases(it: Returned, _: Cluster) -> Cases:
     """Yield, for each registration that a call sent, the view's segments and the command."""
     for each, _log in it.replies:
@@ -209,14 +209,14 @@ def _registration_cases(it: Returned, _: Cluster) -> Cases:
             yield _listed_segments(it.before.view, each.command.range_id), each.command
 
 
-@monitor_for(laws.a_sealed_refusal_is_remembered)
+@monitor_for(invariants.a_sealed_refusal_is_remembered)
 def _sealed_refusal_cases(it: BatchRefused, cluster: Cluster) -> Cases:
     """Yield the segment that refused a batch, and the one that the frontend knows as closed."""
     closed = cluster.front.closed.get(it.segment_id.range_id)
     yield it.segment_id, closed and closed[0]
 
 
-@monitor_for(laws.a_refused_producer_tries_the_next_segment_first)
+@monitor_for(invariants.a_refused_producer_tries_the_next_segment_first)
 def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
     """Yield where a batch goes, if the frontend knows of a closed segment in that range."""
     if closed := cluster.front.closed.get(it.segment_id.range_id):
@@ -226,7 +226,7 @@ def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
 # Reads
 
 
-@monitor_for(laws.no_record_is_served_at_or_above_the_horizon)
+@monitor_for(invariants.no_record_is_served_at_or_above_the_horizon)
 def _horizon_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield the last offset that a read served, the range's segments and its durable offset."""
     if cluster.setup.is_today and it.call != "read_consume" and not _has_our_horizon(cluster):
@@ -242,14 +242,14 @@ def _has_our_horizon(cluster: Cluster) -> bool:
 
 
 # Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.
-@monitor_for(laws.a_recovery_takes_what_a_majority_holds, is_for_today=False)
+@monitor_for(invariants.a_recovery_takes_what_a_majority_holds, is_for_today=False)
 def _recovery_cases(it: Measured, _: Cluster) -> Cases:
     """Yield the recovered segment, its replicas' answers, and the end that was chosen."""
     yield it.segment, it.answers, it.end
 
 
-# While other holes are open, an acknowledgement may be false or outlive its topic.
-@monitor_for(laws.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
+# While other bugs are open, an acknowledgement may be false or outlive its topic.
+@monitor_for(invariants.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
 def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
     """Yield each durable offset that rose, with the range's head and the ends of its copies."""
     for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
@@ -261,7 +261,7 @@ def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
             yield mark, head[1], ends
 
 
-@monitor_for(laws.a_read_reaches_what_is_known_to_be_durable)
+@monitor_for(invariants.a_read_reaches_what_is_known_to_be_durable)
 def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield where a read assumed its own range to end, with the segments and the durable offset."""
     front = cluster.front
@@ -270,7 +270,7 @@ def _range_end_cases(it: Read, cluster: Cluster) -> Cases:
             yield stop, _listed_segments(front.view, source), front.durable.get(source, 0)
 
 
-@monitor_for(laws.an_ancestor_ends_at_its_listed_edge)
+@monitor_for(invariants.an_ancestor_ends_at_its_listed_edge)
 def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield where a read assumed each ancestor to end, for comparison with the listed segments."""
     view, skips = cluster.front.view, it.reply.skips if isinstance(it.reply, Page) else ()
@@ -281,13 +281,13 @@ def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
             yield stop, _listed_segments(view, source), skipped
 
 
-@monitor_for(laws.every_kind_of_read_refuses_an_unrecovered_range)
+@monitor_for(invariants.every_kind_of_read_refuses_an_unrecovered_range)
 def _unrecovered_read_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield whether the range that was read is unrecovered, and whether the read was refused."""
     yield it.range_id in cluster.front.unrecovered, isinstance(it.reply, Refusal)
 
 
-@monitor_for(laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
+@monitor_for(invariants.a_sealed_record_is_read_from_any_replica_or_the_read_fails)
 def _sealed_read_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield which replicas gave records, for each offset of a sealed segment that a read tried."""
     gave: dict[tuple[SegmentId, Offset], dict[str, bool]] = {}
@@ -326,7 +326,7 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
 # The control plane
 
 
-@monitor_for(laws.a_range_keeps_its_edge)
+@monitor_for(invariants.a_range_keeps_its_edge)
 def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
     """Yield a nonempty range's segments before and after a registration or removal."""
     if isinstance(it.command, commands.DeleteSegment | commands.RegisterSegment):
@@ -337,7 +337,7 @@ def _listing_change_cases(it: Applied, _: Cluster) -> Cases:
             yield before, after, segment_id if is_deleted else None
 
 
-@monitor_for(laws.no_range_id_is_given_twice)
+@monitor_for(invariants.no_range_id_is_given_twice)
 def _range_id_cases(it: Applied, _: Cluster) -> Cases:
     """Yield each topic's first unused range id before and after a command, and the new ids."""
     own = it.after is not it.before and topic_of(it.command)
@@ -348,7 +348,7 @@ def _range_id_cases(it: Applied, _: Cluster) -> Cases:
         yield unused, _first_unused_range_id(it.after, topic), given
 
 
-@monitor_for(laws.a_commit_that_would_move_its_group_back_is_refused)
+@monitor_for(invariants.a_commit_that_would_move_its_group_back_is_refused)
 def _commit_cases(it: Applied, _: Cluster) -> Cases:
     """Yield a commit's old, requested and new positions, and whether it was refused."""
     if isinstance(it.command, commands.CommitOffset):
@@ -357,7 +357,7 @@ def _commit_cases(it: Applied, _: Cluster) -> Cases:
         yield before, it.command.positions, now, isinstance(it.reply, Refusal)
 
 
-@monitor_for(laws.an_active_segment_keeps_its_replicas)
+@monitor_for(invariants.an_active_segment_keeps_its_replicas)
 def _move_cases(it: Applied, _: Cluster) -> Cases:
     """Yield a segment's placement before and after a replica change, and whether it was refused."""
     if isinstance(it.command, commands.SetSegmentReplicas) and (
@@ -369,7 +369,7 @@ def _move_cases(it: Applied, _: Cluster) -> Cases:
 # Healing, stores and retention
 
 
-@monitor_for(laws.a_cached_head_has_the_listed_replicas)
+@monitor_for(invariants.a_cached_head_has_the_listed_replicas)
 def _cached_head_cases(it: Returned, _: Cluster) -> Cases:
     """After a replica change, yield each cached head's old replicas, listing and new replicas."""
     if any(isinstance(each.command, commands.SetSegmentReplicas) for each, _log in it.replies):
@@ -378,7 +378,7 @@ def _cached_head_cases(it: Returned, _: Cluster) -> Cases:
             yield had and had.replica_set, _placement_of(it.after.view, head.id), head.replica_set
 
 
-@monitor_for(laws.a_move_names_what_its_sender_saw)
+@monitor_for(invariants.a_move_names_what_its_sender_saw)
 def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
     """Yield each move that a call sent, with the placement that its sender's view had listed."""
     sent = [each.command for each, _log in it.replies]
@@ -388,7 +388,7 @@ def _sent_move_cases(it: Returned, _: Cluster) -> Cases:
             yield move, seen, move.segment_id in sealed
 
 
-@monitor_for(laws.a_move_replaces_only_what_its_sender_saw)
+@monitor_for(invariants.a_move_replaces_only_what_its_sender_saw)
 def _applied_move_cases(it: Applied, cluster: Cluster) -> Cases:
     """Yield a replica change with its old and new placement, unless refused and without effect."""
     for before, now, is_refused in _move_cases(it, cluster):
@@ -396,7 +396,7 @@ def _applied_move_cases(it: Applied, cluster: Cluster) -> Cases:
             yield it.command, before, now
 
 
-@monitor_for(laws.a_fenced_follower_closes_its_head)
+@monitor_for(invariants.a_fenced_follower_closes_its_head)
 def _probed_head_cases(it: Probed, cluster: Cluster) -> Cases:
     """Yield each head with a live primary: its replicas, its fenced ends and its planned edge."""
     seals = {each.segment_id: each for each in it.plan if isinstance(each, commands.SealSegment)}
@@ -409,7 +409,7 @@ def _probed_head_cases(it: Probed, cluster: Cluster) -> Cases:
             yield head.replica_set, fenced, seal and head.start_offset + seal.length
 
 
-@monitor_for(laws.a_failover_goes_on_exactly_with_enough_fences)
+@monitor_for(invariants.a_failover_goes_on_exactly_with_enough_fences)
 def _failover_cases(it: FailingOver, _: Cluster) -> Cases:
     """Yield each head's listed, live, damaged and reached brokers, and whether it fails over."""
     for segment_id, head in it.metadata.segments.items():
@@ -420,7 +420,7 @@ def _failover_cases(it: FailingOver, _: Cluster) -> Cases:
             yield head.replica_set, frozenset(it.live), damaged, reached, segment_id in it.chosen
 
 
-@monitor_for(laws.a_deleted_copy_stays_fenced_at_its_end)
+@monitor_for(invariants.a_deleted_copy_stays_fenced_at_its_end)
 def _removal_cases(it: Removed, _: Cluster) -> Cases:
     """Yield a deleted copy's end, then the fenced end, start and record count of what is left."""
     if it.before is not None:
@@ -431,7 +431,7 @@ def _removal_cases(it: Removed, _: Cluster) -> Cases:
             yield ended, left.latch and left.latch.end, left.start, len(left.records)
 
 
-@monitor_for(laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
+@monitor_for(invariants.a_sweep_deletes_exactly_the_copies_without_a_listed_record)
 def _sweep_cases(it: OrphansChosen, _: Cluster) -> Cases:
     """Return for each stored segment: its entry, whether it is in doubt, whether it is deleted."""
     listed = it.metadata.segments
@@ -441,7 +441,7 @@ def _sweep_cases(it: OrphansChosen, _: Cluster) -> Cases:
 # Tails, late commands and late orders
 
 
-@monitor_for(laws.every_majority_has_a_copy_up_to_a_seal)
+@monitor_for(invariants.every_majority_has_a_copy_up_to_a_seal)
 def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
     """Yield a newly sealed segment, and where the copies of its replicas end.
 
@@ -455,32 +455,32 @@ def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
             yield sealed, {each: log.end for each, log in copies if each in sealed.replica_set}
 
 
-@monitor_for(laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
+@monitor_for(invariants.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
 def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
     front, range_id = cluster.front, it.segment_id.range_id
     mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
     yield _listed_segments(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
 
 
-@monitor_for(laws.each_command_of_an_operator_makes_a_new_version)
+@monitor_for(invariants.each_command_of_an_operator_makes_a_new_version)
 def _topic_version_cases(it: VersionCounted, _: Cluster) -> Cases:
     yield it.before, it.after, isinstance(it.reply, Refusal) and it.reply != Migrating()
 
 
-@monitor_for(laws.no_command_lands_on_a_later_version)
+@monitor_for(invariants.no_command_lands_on_a_later_version)
 def _late_command_cases(it: Landed, _: Cluster) -> Cases:
     """Yield a late command's version, the current version, and whether it was applied."""
     yield it.version, it.current, it.is_applied
 
 
-@monitor_for(laws.no_order_deletes_the_copy_of_a_later_move)
+@monitor_for(invariants.no_order_deletes_the_copy_of_a_later_move)
 def _delete_order_cases(it: Cleared, cluster: Cluster) -> Cases:
     """Yield the move numbers of a delete order and of the copy, and whether it was obeyed."""
     copy = cluster.copies(it.segment_id).get(it.broker)
     yield it.move, copy.move if isinstance(copy, HealedLog) else 0, it.is_obeyed
 
 
-@monitor_for(laws.a_new_replica_knows_its_move)
+@monitor_for(invariants.a_new_replica_knows_its_move)
 def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
     """Yield the move numbers of a segment and its new copy, unless that copy is empty or stale."""
     copy = cluster.copies(it.segment_id).get(it.spare)
@@ -489,7 +489,7 @@ def _new_replica_cases(it: Naming, cluster: Cluster) -> Cases:
         yield seen.moves, copy.move if isinstance(copy, HealedLog) else 0
 
 
-@monitor_for(laws.no_old_head_takes_a_batch_once_its_name_is_used_again)
+@monitor_for(invariants.no_old_head_takes_a_batch_once_its_name_is_used_again)
 def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
     """When a topic is created, yield each unwiped old head's replicas, and which are fenced."""
     if isinstance(it.command, commands.CreateTopic) and it.after != it.before:
@@ -499,7 +499,7 @@ def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
                 yield wipe.replicas, frozenset(each for each, log in copies if log.fenced)
 
 
-@monitor_for(laws.each_step_is_one_that_the_proof_allows, beside=REPAIRS, is_for_today=False)
+@monitor_for(invariants.each_step_is_one_that_the_proof_allows, beside=REPAIRS, is_for_today=False)
 def _abstract_step_cases(it: Judged, cluster: Cluster) -> Cases:
     """Return one case for each condition of the abstract log that this step must meet."""
     return ((each,) for each in abstract_steps(it, cluster))
@@ -509,10 +509,14 @@ def _listed_segments(view: View, range_id: RangeId) -> Listing:
     return segments_of(metadata_of(view, range_id.topic), range_id)
 
 
-def _placement_of(view: View, segment_id: SegmentId) -> laws.Placed | None:
+def _placement_of(view: View, segment_id: SegmentId) -> invariants.Placed | None:
     """Return a segment's replicas, its move count and whether it is active; None if unlisted."""
     it = metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
-    return None if it is None else laws.Placed(it.replica_set, _move_count(it), it.length is None)
+    return (
+        None
+        if it is None
+        else invariants.Placed(it.replica_set, _move_count(it), it.length is None)
+    )
 
 
 def _move_count(segment: Segment) -> int:

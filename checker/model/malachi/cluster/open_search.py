@@ -137,10 +137,10 @@ class OpenSpace(Space):
 
     # Acts and messages
 
-    def options_of(self, parts: Parts) -> Sequence[Option]:
+    def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return the next fixed act, or after the last of them each message under way."""
-        messages, budget = parts
-        if _has_fixed_acts_left(*parts):
+        messages, budget = variables
+        if _has_fixed_acts_left(*variables):
             left = partial(self._remaining_work, messages, budget._replace(start=budget.start[1:]))
             return [Option(START, self.stepper.intern_work(budget.start[0]), left)]
         return [
@@ -155,7 +155,7 @@ class OpenSpace(Space):
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
         """Return all that may run next: each pending message, and each possible new act."""
         fixed = super().options(agenda, node) if agenda.options is None else agenda.options
-        messages, budget = agenda.parts
+        messages, budget = agenda.variables
         if budget is None or not budget.acts or budget.start:
             return fixed
         key = (budget.used, _seen(node.numbers))
@@ -219,7 +219,7 @@ class OpenSpace(Space):
         """
         agenda, node, notes = state
         found = super().moves(state, step)
-        if not agenda.parts[0] and _may_audit(*agenda.parts) and step in {None, AUDIT}:
+        if not agenda.variables[0] and _may_audit(*agenda.variables) and step in {None, AUDIT}:
             node, notes, verdict = self._run_audit(self._audit_for_state(node), node, notes)
             after = (self.ended, node, notes) if verdict.broken and self.ended else state
             found.insert(0, (AUDIT, after, verdict, None, None))

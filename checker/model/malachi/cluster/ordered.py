@@ -178,9 +178,9 @@ class OrderedSpace(OpenSpace):
             if is_skipped and is_skipped(it, frozenset())
         )
 
-    def options_of(self, parts: Parts) -> Sequence[Option]:
+    def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return the next step of the script; after the last, the oldest message."""
-        messages, budget = parts
+        messages, budget = variables
         if not _may_go_on(messages, budget):
             return ()
         step = parse_step((budget.start or messages)[0].words)

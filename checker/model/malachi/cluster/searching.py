@@ -45,7 +45,7 @@ def create_cluster_search(
     """Return a `ClusterSearch`, or None if the model has features that it cannot check."""
     if model.goals or model.limits or progress_goals(model):
         return None
-    if any(law.reads != (WATCHED,) for law in model.laws):
+    if any(invariant.reads != (WATCHED,) for invariant in model.laws):
         return None
     return ClusterSearch(model, limits, space, weighed)
 
@@ -58,7 +58,7 @@ class ClusterSearch:
     ) -> None:
         self.model, self.limits, self.space, self._weighed = model, limits, space, weighed
         self.tables = Tables(model)
-        self.judges = Evaluation(self.tables)
+        self.evaluation = Evaluation(self.tables)
         first = space.state_of(tuple(model.initial.values()))
         self.parents: dict[State, State | None] = {first: None}
         self.layer = [first]
@@ -71,7 +71,7 @@ class ClusterSearch:
         self._planes: list[State] = []
         """For each value of the control plane, the first state that has it."""
         self._rows: dict[int, Row] = {}
-        self._breach: tuple[State, Move] | None = None
+        self._violation: tuple[State, Move] | None = None
 
     def run(self) -> Report:
         """Search layer by layer until an invariant breaks, a limit is passed or nothing is left."""
@@ -90,7 +90,10 @@ class ClusterSearch:
             if state[1].numbers[PLANE] not in self._rows:
                 self._rows[state[1].numbers[PLANE]] = self._interned_row(state)
                 self._planes.append(state)
-        return self.judges.check_states([*self._rows.values()], start) or self._breach is not None
+        return (
+            self.evaluation.check_states([*self._rows.values()], start)
+            or self._violation is not None
+        )
 
     def _expand_layer(self) -> bool:
         """Find and judge the next layer of states; return False if a limit stops the search."""
@@ -138,9 +141,9 @@ class ClusterSearch:
             return
         new = {each: self._verdicts(each) for each in set(cases).difference(self._said)}
         self._said |= new
-        if self._breach is None and any(each.broken for each in new.values()):
+        if self._violation is None and any(each.broken for each in new.values()):
             moves = ((state, move) for state in states for move in self.space.moves(state))
-            self._breach = next(
+            self._violation = next(
                 pair for pair in moves if self._said[_transition_group(*pair)].broken
             )
 
@@ -160,11 +163,28 @@ class ClusterSearch:
         step = self.model.steps[place]
         watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
         given: Any = (step, *watched)
-        laws = [law for _, law in self.tables.step_invariants(place) if not law.together]
+        invariants = [
+            invariant
+            for _, invariant in self.tables.step_invariants(place)
+            if not invariant.together
+        ]
         return Verdicts(
-            frozenset(law.name for law in laws if not step_invariant_holds(law, *given)),
-            frozenset(law.name for law in laws if law.speaks and law.speaks(*given)),
-            tuple((law.name, name) for law in laws for name, shows in law.but_for if shows(*given)),
+            frozenset(
+                invariant.name
+                for invariant in invariants
+                if not step_invariant_holds(invariant, *given)
+            ),
+            frozenset(
+                invariant.name
+                for invariant in invariants
+                if invariant.speaks and invariant.speaks(*given)
+            ),
+            tuple(
+                (invariant.name, name)
+                for invariant in invariants
+                for name, shows in invariant.but_for
+                if shows(*given)
+            ),
         )
 
     def _progress(self, seconds: float) -> Progress:
@@ -185,7 +205,7 @@ class ClusterSearch:
         tally = SearchSize(len(self.parents), self._cases.total(), depth, self.starts)
         return finish_and_report(
             tables,
-            self.judges,
+            self.evaluation,
             tally,
             engine="cluster",
             limits=self.limits,
@@ -195,17 +215,21 @@ class ClusterSearch:
 
     def _trace(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
-        found = min(((at, law) for law, at in self.judges.violations.items()), default=None)
-        if self._breach is not None:
-            state, move = self._breach
+        found = min(
+            ((at, invariant) for invariant, at in self.evaluation.violations.items()), default=None
+        )
+        if self._violation is not None:
+            state, move = self._violation
             if found is None or self._transition_key(state, move[1]) <= self._arrival_key(
                 self._planes[found[0]]
             ):
                 broken = self._said[_transition_group(state, move)].broken
-                law: StepLaw = next(each for each in self.model.step_laws if each.name in broken)
+                invariant: StepLaw = next(
+                    each for each in self.model.step_laws if each.name in broken
+                )
                 own = self.space.moves(state, move[0])
                 path = self._path_to(state)
-                return trace_through(self.tables, path, law, (move[0], own.index(move)))
+                return trace_through(self.tables, path, invariant, (move[0], own.index(move)))
         if found is None:
             return None
         way = self._path_to(self._planes[found[0]])

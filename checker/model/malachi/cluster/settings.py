@@ -107,7 +107,7 @@ class Script:
 
     @property
     def is_open(self) -> bool:
-        """Whether runs end in the audit of the open search, and may meet any known hole."""
+        """Whether runs end in the audit of the open search, and may meet any known bug."""
         return bool(self.acts or self.steps)
 
     @property

@@ -19,7 +19,7 @@ from malachi_model.checker.model.malachi.cluster.stepping import (
     Stepper,
     Verdict,
     Work,
-    initial_parts,
+    initial_variables,
 )
 
 
@@ -41,7 +41,7 @@ class Option:
 class Agenda:
     """The acts, messages and faults that may still happen. Equal agendas share one object."""
 
-    parts: Parts
+    variables: Parts
     options: tuple[Option, ...] | None = None
 
 
@@ -70,20 +70,20 @@ class Space(ABC):
         self._agendas: dict[Parts, Agenda] = {}
         self._own = len(agenda)
         self.names = (*agenda, *stepper.setup.names)
-        self.first = self.state_of((*agenda.values(), *initial_parts(stepper.setup)))
+        self.first = self.state_of((*agenda.values(), *initial_variables(stepper.setup)))
 
     @abstractmethod
-    def options_of(self, parts: Parts) -> Sequence[Option]:
+    def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return the acts and messages that may run next, whatever the cluster's state is.
 
-        `parts` are the acts, messages and faults that remain. The result is in the order of the
+        `variables` are the acts, messages and faults that remain. The result is in the order of the
         model's steps.
         """
 
     def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
         """Return the tasks that may run next, given the remaining work; the agenda caches them."""
         if agenda.options is None:
-            agenda.options = tuple(self.options_of(agenda.parts))
+            agenda.options = tuple(self.options_of(agenda.variables))
         return agenda.options
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
@@ -108,9 +108,9 @@ class Space(ABC):
     def _agenda_after(self, option: Option, sent: Sent) -> Agenda:
         return option.agendas.setdefault(sent, self.intern_agenda(option.leaves(sent)))
 
-    def intern_agenda(self, parts: Parts) -> Agenda:
+    def intern_agenda(self, variables: Parts) -> Agenda:
         """Return the shared `Agenda` object for these remaining acts, messages and faults."""
-        return self._agendas.setdefault(parts, Agenda(parts))
+        return self._agendas.setdefault(variables, Agenda(variables))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
         """Build a state from the values of its components, given in the order of `names`."""
@@ -121,7 +121,11 @@ class Space(ABC):
     def values_of(self, state: State) -> Parts:
         """Return the values of a state's components."""
         agenda, node, notes = state
-        return (*agenda.parts, *self.stepper.decode_state(node), self.stepper.decode_history(notes))
+        return (
+            *agenda.variables,
+            *self.stepper.decode_state(node),
+            self.stepper.decode_history(notes),
+        )
 
     def label(self, state: State, move: Move) -> str:
         """Return the description of a transition for a trace."""

@@ -224,8 +224,8 @@ class Setup:
     first_offset: int = 0
     most_pages: int = 40
     """A consumer that needs more pages than this is assumed never to finish."""
-    holes: frozenset[str] | None = None
-    """The known holes whose triggers are reported; None for all."""
+    bugs: frozenset[str] | None = None
+    """The known bugs whose triggers are reported; None for all."""
     is_today: bool = False
     """Whether frontends are called as in today's Malachi (`reference/today.py`)."""
     has_instant_delivery: bool = True

@@ -62,7 +62,7 @@ def configuration_of(setup: Setup) -> Configuration:
     return Configuration(setup.options, POLICIES, 1 << setup.bits, setup.first_offset)
 
 
-def initial_parts(setup: Setup) -> Parts:
+def initial_variables(setup: Setup) -> Parts:
     """Return the variables of the initial state, in which all frontends know the topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
@@ -73,7 +73,7 @@ def initial_parts(setup: Setup) -> Parts:
 
 
 @dataclass(slots=True, eq=False)
-class Told:
+class ReportedFacts:
     """The facts that a step reports to the observer, without the phrases for the trace."""
 
     facts: tuple[Fact, ...]
@@ -114,7 +114,7 @@ class Done:
 
     changes: Changes
     sent: Sent
-    told: Told
+    told: ReportedFacts
     facts: tuple[Fact, ...]
     """The reported facts, including the phrases for the trace."""
     chances: int
@@ -153,8 +153,8 @@ class Verdict:
     broken: frozenset[str]
     met: frozenset[str]
     """The invariants whose precondition is met."""
-    holes: frozenset[str]
-    """The known holes that the run has triggered; filled only if an invariant is broken."""
+    bugs: frozenset[str]
+    """The known bugs that the run has triggered; filled only if an invariant is broken."""
 
 
 @dataclass(slots=True, eq=False)
@@ -163,7 +163,7 @@ class Notes:
 
     numbers: tuple[int, ...]
     """The interned numbers of the values of the flattened history."""
-    after: dict[Told, tuple["Notes", Verdict]] = field(default_factory=dict)
+    after: dict[ReportedFacts, tuple["Notes", Verdict]] = field(default_factory=dict)
 
 
 class _Call(NamedTuple):
@@ -184,16 +184,16 @@ OF_CALLERS = _positions_by_name((each.name for each in fields(Callers)), len(OF_
 FIELDS = len(OF_SURROUNDINGS) + len(OF_CALLERS)
 PLANE, COPIES, DOWN = -2, -1, OF_SURROUNDINGS["down"]
 """The positions in `Node.numbers` of the control plane, the disks and the stopped brokers."""
-HOLES = OF_HISTORY.index("holes")
+TRIGGERED_BUGS = OF_HISTORY.index("holes")
 
 
-class _Parts(dict[int, Any]):
+class _Variables(dict[int, Any]):
     """The components of a cluster's state. They load lazily, so that reads can be recorded."""
 
     __slots__ = ("reads",)
     reads: Reads
 
-    def __missing__(self, at: int) -> Any:  # noqa: ANN401 - of any part
+    def __missing__(self, at: int) -> Any:  # noqa: ANN401 - of any variable
         if at in {SURROUNDINGS, CALLERS}:
             value = Fields(self.reads, OF_SURROUNDINGS if at == SURROUNDINGS else OF_CALLERS)
         else:
@@ -223,8 +223,8 @@ class _Watched(Cluster):
 
     def __init__(self, stepper: "Stepper", reads: Reads) -> None:
         super().__init__(stepper.setup, stepper.rules, ())
-        self.watched = _Parts()
-        self.watched.reads, self.parts = reads, self.watched  # type: ignore[assignment] # it is indexed like the list
+        self.watched = _Variables()
+        self.watched.reads, self.variables = reads, self.watched  # type: ignore[assignment] # it is indexed like the list
 
     @property
     def incarnation(self) -> int:
@@ -251,7 +251,7 @@ class Stepper:
         self.setup, self.rules = setup, rules
         self.values = Values()
         self.is_skipped: Callable[[str, frozenset[str]], bool] | None = None
-        """Given an invariant and the open holes, whether a run goes on after its violation."""
+        """Given an invariant and the open bugs, whether a run goes on after its violation."""
         self.runs = 0
         """The number of acts and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
@@ -281,11 +281,13 @@ class Stepper:
 
     # One object for each value
 
-    def encode_state(self, parts: Sequence[Any]) -> Node:
+    def encode_state(self, variables: Sequence[Any]) -> Node:
         """Encode a cluster state, without the observer's history, as a shared `Node`."""
-        around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
-        callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
-        return self._intern_node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
+        around = [getattr(variables[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
+        callers = [getattr(variables[CALLERS], name) for name in OF_CALLERS]
+        return self._intern_node(
+            self.values.numbers((*around, *callers, *variables[:SURROUNDINGS]))
+        )
 
     def decode_state(self, node: Node) -> Parts:
         """Decode a `Node` into the state variables: frontends, control plane and so on."""
@@ -319,13 +321,13 @@ class Stepper:
     def intern_verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
         """Return the shared `Verdict`, without the broken invariants that `is_skipped` accepts.
 
-        If an invariant is broken, it includes the triggered holes from `notes`, the observer's
+        If an invariant is broken, it includes the triggered bugs from `notes`, the observer's
         history after the step.
         """
-        holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
+        bugs = self.values[notes.numbers[TRIGGERED_BUGS]] if broken else frozenset()
         if broken and self.is_skipped:
-            broken = frozenset(each for each in broken if not self.is_skipped(each, holes))
-        return self._intern(Verdict, broken, met, holes)  # type: ignore[no-any-return] # it returns the given kind
+            broken = frozenset(each for each in broken if not self.is_skipped(each, bugs))
+        return self._intern(Verdict, broken, met, bugs)  # type: ignore[no-any-return] # it returns the given kind
 
     def _intern(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind
         key = (kind, *given)
@@ -402,7 +404,7 @@ class Stepper:
         """
         facts = tuple([fact for each in pieces for fact in each.facts])
         late = tuple([task for each in pieces for task in each.sent.late])
-        key = (Told, *[each.told for each in pieces])
+        key = (ReportedFacts, *[each.told for each in pieces])
         told = self._kept.get(key) or self._kept.setdefault(
             key, self._intern_facts(facts, is_wrong=pieces[0].told.is_wrong)
         )
@@ -455,16 +457,18 @@ class Stepper:
         written = cluster.watched.changes()
         return Done(written, sent, told, (*cluster.facts,), cluster.chances, possible, left)
 
-    def _intern_facts(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
-        """Return the shared `Told` for the facts, without trace phrases and trailing `Acting`."""
+    def _intern_facts(self, facts: Iterable[Fact], *, is_wrong: bool) -> ReportedFacts:
+        """Return the shared `ReportedFacts` for the facts,
+        without trace phrases and trailing `Acting`.
+        """
         kept = [each for each in facts if type(each) is not str]
         while kept and type(kept[-1]) is Acting:
             kept.pop()
-        return self._intern(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return] # it returns the given kind
+        return self._intern(ReportedFacts, tuple(kept), is_wrong)  # type: ignore[no-any-return] # it returns the given kind
 
     # The observer
 
-    def judge_facts(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
+    def judge_facts(self, notes: Notes, told: ReportedFacts) -> tuple[Notes, Verdict]:
         """Let the observer process a step's facts; return its new history and the verdict."""
         found = notes.after.get(told)
         if found is None:
@@ -476,7 +480,7 @@ class Stepper:
             found = notes.after[told] = after, verdict
         return found
 
-    def _observe(self, notes: Notes, told: Told) -> tuple[Any, ...]:
+    def _observe(self, notes: Notes, told: ReportedFacts) -> tuple[Any, ...]:
         """Run the observer and the invariants on a step's facts; cache and return the result."""
         self.runs += 1
         reads = Reads(self.values, notes.numbers)

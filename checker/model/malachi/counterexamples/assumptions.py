@@ -11,7 +11,7 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Appending
 from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.mechanisms.stepping import relabel
@@ -45,13 +45,13 @@ class Assumption:
     sentence: str
     """The assumption, in one sentence."""
     clause: str
-    """The clause that states the assumption, or depends on it."""
+    """The rule that states the assumption, or depends on it."""
     without: str
     """A description of what happens when the assumption does not hold."""
     scope: str
     """The scope that is searched without the assumption."""
     build: Callable[[], Model]
-    law: str | None = None
+    invariant: str | None = None
     """The invariant that fails without the assumption; None if all hold."""
     steps: int | None = None
     """The length of the shortest counterexample to that invariant."""
@@ -232,7 +232,7 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
         without_refresh_invariants,
         with_duplicates,
     )
-} | {each.function.__name__: each.function for each in FAULTS.values()}
+} | {each.function.__name__: each.function for each in DEFECTS_BY_NAME.values()}
 
 
 def model_without_assumption(entry: Mapping[str, Any]) -> Model:
@@ -241,11 +241,11 @@ def model_without_assumption(entry: Mapping[str, Any]) -> Model:
     if finding is not None:
         return finding.build()
     changes = {rule: FUNCTIONS[name] for rule, name in entry.get("functions", {}).items()}
-    law = entry.get("law", "")
-    model = model_with(entry["scope"], changes, tempting=law)
+    invariant = entry.get("invariant", "")
+    model = model_with(entry["scope"], changes, tempting=invariant)
     if "surroundings" in entry:
         model = FUNCTIONS[entry["surroundings"]](model)
-    return judged_by(model, {law}) if law else model
+    return judged_by(model, {invariant}) if invariant else model
 
 
 def parse_assumption(entry: dict[str, Any]) -> Assumption:

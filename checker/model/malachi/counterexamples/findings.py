@@ -11,7 +11,11 @@ from functools import cache, partial, wraps
 from typing import Any, Literal
 
 from malachi_model.checker.model.malachi.calls.rules import Changes
-from malachi_model.checker.model.malachi.defects.seeding import judged_by, law_names_of, model_with
+from malachi_model.checker.model.malachi.defects.seeding import (
+    invariant_names_of,
+    judged_by,
+    model_with,
+)
 from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.mechanisms import rule_variants
 from malachi_model.checker.model.malachi.scopes.naming import mode_of
@@ -32,7 +36,7 @@ the control plane's newest state.
 class StillFails:
     """An invariant that is known to fail with a remedy in place."""
 
-    law: str
+    invariant: str
     """The name of the invariant."""
     reason: str
     """Why the invariant fails: the remedy gives it up on purpose, or another flaw breaks it."""
@@ -59,7 +63,7 @@ class Remedy:
     without: Callable[[str], Model]
     """Builds a scope's model without the remedy, with the same invariants as `build`."""
     amends: tuple[str, ...] = ()
-    """The ids of the clauses of the specification that the remedy contradicts."""
+    """The ids of the rules of the specification that the remedy contradicts."""
     elsewhere: tuple[str, ...] = ()
     """The other scopes in which the remedy was tried and broke no invariant."""
     gives_up: tuple[StillFails, ...] = ()
@@ -85,17 +89,17 @@ class Remedy:
         `own` is the name of the finding's own scope.
         """
         known = (*self.gives_up, *self.leaves)
-        return frozenset(each.law for each in known if (each.scope or own) == scope)
+        return frozenset(each.invariant for each in known if (each.scope or own) == scope)
 
 
 @dataclass(frozen=True, slots=True)
 class StepGrounds:
-    """The clauses and assumptions that permit one step of a finding's trace."""
+    """The rules and assumptions that permit one step of a finding's trace."""
 
     clauses: tuple[str, ...]
-    """The ids of the clauses that permit the step."""
+    """The ids of the rules that permit the step."""
     assumed: tuple[str, ...]
-    """The step's assumptions that no clause states, in words."""
+    """The step's assumptions that no rule states, in words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +112,7 @@ class Finding:
     """The finding's title, such as `REFUSED-REGISTRATION-REPLAYED`."""
     meaning: str
     """A description of what goes wrong."""
-    law: str
+    invariant: str
     """The name of the invariant that is broken."""
     scope: str
     """The scope in which the finding is searched for."""
@@ -121,16 +125,16 @@ class Finding:
     seen_as: str = ""
     """The symptom that a user would see."""
     permitted_by: tuple[str, ...] = ()
-    """For each step of the trace, the ids of the clauses that permit it: `RNG-10 RFR-6`.
+    """For each step of the trace, the ids of the rules that permit it: `RNG-10 RFR-6`.
 
     A word such as `#1` means that the step also needs the first assumption in `assumes`.
     """
     assumes: tuple[str, ...] = ()
-    """The assumptions of the finding's steps that no clause states."""
+    """The assumptions of the finding's steps that no rule states."""
     remedy: Remedy | None = None
 
     def grounds(self) -> tuple[StepGrounds, ...]:
-        """Return, for each step of the trace, the clauses and assumptions that permit it."""
+        """Return, for each step of the trace, the rules and assumptions that permit it."""
         return tuple(
             StepGrounds(
                 tuple(each for each in said.split() if not each.startswith("#")),
@@ -143,10 +147,17 @@ class Finding:
 
 
 def model_with_invariant(
-    law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
+    invariant: str,
+    mode: Mode,
+    changes: Changes,
+    bounds: Mapping[str, Any],
+    scope: str,
+    **also: object,
 ) -> Model:
-    """Build a variant of a scope's model that also checks the invariant `law`, and has no goals."""
-    model = model_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
+    """Build a variant of a scope's model that also checks `invariant`, and has no goals."""
+    model = model_with(
+        scope, {**changes, **also}, tempting=invariant, is_raft=mode == "raft", **bounds
+    )
     return replace(model, goals=())
 
 
@@ -179,10 +190,14 @@ def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
 
 def parse_finding(entry: dict[str, Any]) -> Finding:
     """Build a `Finding` from its entry in `findings.toml`, which is modified in the process."""
-    remedy, law = entry.pop("remedy", None), entry["law"]
+    remedy, invariant = entry.pop("remedy", None), entry["invariant"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
-    without = partial(model_with_invariant, law, mode, resolve_remedies(entry.pop("with", {})), {})
-    finding = Finding(**with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
+    without = partial(
+        model_with_invariant, invariant, mode, resolve_remedies(entry.pop("with", {})), {}
+    )
+    finding = Finding(
+        **with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {invariant})
+    )
     if remedy is None:
         return finding
     functions, bounds = resolve_remedies(remedy.pop("functions", {})), remedy.pop("bounds", {})
@@ -195,7 +210,7 @@ def parse_finding(entry: dict[str, Any]) -> Finding:
         gives_up=gives_up,
         leaves=leaves,
         functions=functions,
-        build=partial(model_with_invariant, law, mode, functions, bounds),
+        build=partial(model_with_invariant, invariant, mode, functions, bounds),
         without=without,
     )
     return replace(finding, remedy=made)
@@ -240,7 +255,7 @@ def remedy_scopes(finding: Finding) -> tuple[str, ...]:
 def remedied_model(finding: Finding) -> Model:
     """Return a finding's model with its remedy applied, checking only the finding's invariant."""
     assert finding.remedy is not None, f"{finding.name} has a remedy"
-    return judged_by(finding.remedy.build(finding.scope), {finding.law})
+    return judged_by(finding.remedy.build(finding.scope), {finding.invariant})
 
 
 def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
@@ -248,38 +263,38 @@ def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
-    kept = search(judged_by(model, law_names_of(model) - known))
+    kept = search(judged_by(model, invariant_names_of(model) - known))
     if kept.stopped_by is not None:
         return None
     problems = list(unexpected_results(finding, scope, kept))
-    for law in sorted(known):
-        report = search(judged_by(model, {law}))
+    for invariant in sorted(known):
+        report = search(judged_by(model, {invariant}))
         if report.stopped_by is not None:
             return None
-        if not broken_law_names(report):
-            problems.append(f"{law} is declared to fall in {scope}, and holds there")
+        if not broken_invariant_names(report):
+            problems.append(f"{invariant} is declared to fall in {scope}, and holds there")
     problems.extend(
-        f"{each.law} is declared to fall in {scope} anyway, and does not"
+        f"{each.invariant} is declared to fall in {scope} anyway, and does not"
         for each in remedy.leaves
         if (each.scope or finding.scope) == scope
-        and not broken_law_names(search(judged_by(remedy.without(scope), {each.law})))
+        and not broken_invariant_names(search(judged_by(remedy.without(scope), {each.invariant})))
     )
     return RemedyResult(scope, kept.states, tuple(problems))
 
 
 def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator[str]:
     """Yield a sentence for each result of a remedy's search that contradicts `findings.toml`."""
-    for law in broken_law_names(report):
+    for invariant in broken_invariant_names(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
-        if law == finding.law:
-            yield f"{law} is broken in {scope} all the same, after {steps} steps"
+        if invariant == finding.invariant:
+            yield f"{invariant} is broken in {scope} all the same, after {steps} steps"
         else:
-            yield f"it breaks {law} in {scope}, after {steps} steps"
+            yield f"it breaks {invariant} in {scope}, after {steps} steps"
     pinned = None if finding.remedy is None else finding.remedy.states
-    if scope == finding.scope and not broken_law_names(report) and report.states != pinned:
+    if scope == finding.scope and not broken_invariant_names(report) and report.states != pinned:
         yield f"{scope} is pinned to {pinned} states with it, and has {report.states}"
 
 
-def broken_law_names(report: Report) -> tuple[str, ...]:
+def broken_invariant_names(report: Report) -> tuple[str, ...]:
     """Return the invariants that a search found broken."""
-    return tuple(law.name for law in report.laws if law.verdict == "broken")
+    return tuple(invariant.name for invariant in report.laws if invariant.verdict == "broken")

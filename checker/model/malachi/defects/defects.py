@@ -17,7 +17,7 @@ DEFECTS: tuple[Defect, ...] = tuple(
 )
 UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.number)
 """The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
-FAULTS: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
+DEFECTS_BY_NAME: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
 """Maps the id of a former finding to the id of the defect that replaced it.
 

@@ -27,7 +27,7 @@ from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 
 Fault = TypeVar("Fault", bound=Function)
 CITED = re.compile(r"^\[[^]]+\] ")
-"""Matches the clause ids that a docstring begins with."""
+"""Matches the rule ids that a docstring begins with."""
 
 
 def model_with(
@@ -45,14 +45,14 @@ def model_with(
     an invariant that is plausible but false. Violations are tolerated only if one of `findings`
     explains them.
     """
-    world = settings_named(scope)
-    assert world is not None, f"{scope} names a world"
-    chosen = replace(world, **settings)
+    scope_settings = settings_named(scope)
+    assert scope_settings is not None, f"{scope} names a scope"
+    chosen = replace(scope_settings, **settings)
     rules = with_changes(in_raft_mode(rules_of(scope)) if is_raft else rules_of(scope), changes)
     return build_model(scope, chosen, rules, findings, [tempting])
 
 
-def judged_by(model: Model, laws: Collection[str]) -> Model:
+def judged_by(model: Model, invariants: Collection[str]) -> Model:
     """Return a copy of the model that checks only the named invariants and progress goals.
 
     The copy does not require that coverage goals are reached, or that every rule fires.
@@ -61,23 +61,23 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
         model,
         goals=(),
         limits=(),
-        laws=tuple(each for each in model.laws if each.name in laws),
-        step_laws=tuple(each for each in model.step_laws if each.name in laws),
-        progress=tuple(each for each in model.progress if each.name in laws),
+        laws=tuple(each for each in model.laws if each.name in invariants),
+        step_laws=tuple(each for each in model.step_laws if each.name in invariants),
+        progress=tuple(each for each in model.progress if each.name in invariants),
     )
 
 
-def build_without_laws(build: Callable[[], Model], laws: Collection[str]) -> Model:
+def build_without_invariants(build: Callable[[], Model], invariants: Collection[str]) -> Model:
     """Build a model, and remove the named invariants and progress goals from it."""
     model = build()
-    judged = judged_by(model, law_names_of(model) - {*laws})
+    judged = judged_by(model, invariant_names_of(model) - {*invariants})
     return replace(judged, goals=model.goals, limits=model.limits)
 
 
-def build_skipping(build: Callable[[], Model], laws: Collection[str]) -> Model:
+def build_skipping(build: Callable[[], Model], invariants: Collection[str]) -> Model:
     """Build a model that skips the named invariants, and whose runs go on if one of them breaks."""
-    model = build_without_laws(build, laws)
-    go_on_after(model, laws)
+    model = build_without_invariants(build, invariants)
+    go_on_after(model, invariants)
     return model
 
 
@@ -86,9 +86,9 @@ def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
     return (*model.laws, *model.step_laws, *model.progress)
 
 
-def law_names_of(model: Model) -> frozenset[str]:
+def invariant_names_of(model: Model) -> frozenset[str]:
     """Return the names of a model's invariants and progress goals."""
-    return frozenset(law.name for law in all_checks(model))
+    return frozenset(invariant.name for invariant in all_checks(model))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -145,7 +145,7 @@ SEEDED: list[Defect] = []
 
 
 def defect(  # each is named in the docstring
-    number: str, rule: str, scope: str, steps: int, law: str, **beside: object
+    number: str, rule: str, scope: str, steps: int, invariant: str, **beside: object
 ) -> Callable[[Fault], Fault]:
     """Register the decorated function as a numbered defect.
 
@@ -154,12 +154,12 @@ def defect(  # each is named in the docstring
     """
 
     def register(function: Fault) -> Fault:
-        SEEDED.append(Defect(function, rule, scope, law, steps, number, beside))
+        SEEDED.append(Defect(function, rule, scope, invariant, steps, number, beside))
         return function
 
     return register
 
 
-def change(rule: str, scope: str, law: str, **beside: object) -> Callable[[Fault], Fault]:
+def change(rule: str, scope: str, invariant: str, **beside: object) -> Callable[[Fault], Fault]:
     """Register the decorated function as an unnumbered defect, which only tests an invariant."""
-    return defect("", rule, scope, 0, law, **beside)
+    return defect("", rule, scope, 0, invariant, **beside)

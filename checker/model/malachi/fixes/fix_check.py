@@ -152,10 +152,10 @@ def harms_today(scope: str) -> Harms:
 
 def harms_in(scope: str, rules: Rules) -> Harms:
     """Return the kinds of harm in all runs of a scripted scope."""
-    world, script = settings_named(scope), script_named(scope)
+    settings, script = settings_named(scope), script_named(scope)
     if script.steps:
         return HarmPlayer(script, rules).play_script().harms
-    space = ScriptSpace(script, world.faults if world else 0, Stepper(script.setup, rules))
+    space = ScriptSpace(script, settings.faults if settings else 0, Stepper(script.setup, rules))
     stack, seen, harms = [space.first], {space.first}, set[Harm]()
     while stack:
         for _, after, verdict, _, _ in space.moves(stack.pop()):
@@ -168,7 +168,7 @@ def harms_in(scope: str, rules: Rules) -> Harms:
 
 def script_named(scope: str) -> Script:
     """Return the script of a listed scope or of a run's name."""
-    world = settings_named(scope)
-    assert world is not None, f"{scope} names a scope"
-    assert world.script is not None, f"{scope} has a script"
-    return world.script
+    settings = settings_named(scope)
+    assert settings is not None, f"{scope} names a scope"
+    assert settings.script is not None, f"{scope} has a script"
+    return settings.script

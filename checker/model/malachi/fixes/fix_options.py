@@ -64,8 +64,8 @@ def change_sets_of(bugs: Iterable[Bug]) -> list[ChangeSet]:
 
 def cases_of(bug: Bug) -> dict[str, str]:
     """Return the scopes that show a bug on today's rules, by finding or else by their own name."""
-    if bug.hole:
-        return {it.finding: it.scope for it in reachable_findings(bug.hole) if it.scope}
+    if bug.protocol_bug:
+        return {it.finding: it.scope for it in reachable_findings(bug.protocol_bug) if it.scope}
     if run := bug.model_run or bug.deviating_run:
         return {bug.name: run.replace("run:", "run:callers=today,")}
     return {script: f"{script}:callers=today" for script in bug.scripts}
@@ -88,7 +88,11 @@ def closed_and_open(bug: Bug, result: FixResult) -> tuple[list[str], list[str]]:
 
 def untried_findings(bug: Bug) -> list[str]:
     """Return a bug's findings that have no script with today's callers."""
-    return [it.finding for it in reachable_findings(bug.hole) if not it.scope] if bug.hole else []
+    return (
+        [it.finding for it in reachable_findings(bug.protocol_bug) if not it.scope]
+        if bug.protocol_bug
+        else []
+    )
 
 
 def why_unsafe(bug: Bug) -> str:

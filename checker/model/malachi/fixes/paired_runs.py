@@ -82,7 +82,7 @@ class HarmPlayer(Player):
         self.log: list[Logged] = []
         self.first_answers: dict[Harm, Sequence[Answer]] = {}
         """For each kind of harm, what clients were told in the step that first did it."""
-        self._is_service_due = False
+        self._is_liveness_required = False
 
     def emit(self, happening: Happening) -> None:
         """Look for no known bug, since none is an excuse."""
@@ -92,8 +92,8 @@ class HarmPlayer(Player):
         sent = super().run_and_judge(task)
         said = "; ".join(fact for fact in self.facts if isinstance(fact, str))
         self.log.append(Logged(self.current, said, self.broken))
-        self._is_service_due |= self.is_audited or task.name == demand_service.__name__
-        self.harms |= harms_of(self.broken, is_audit=self._is_service_due)
+        self._is_liveness_required |= self.is_audited or task.name == demand_service.__name__
+        self.harms |= harms_of(self.broken, is_audit=self._is_liveness_required)
         for harm in self.harms:
             self.first_answers.setdefault(harm, self.answers)
         if Harm.LOSS not in self.harms:

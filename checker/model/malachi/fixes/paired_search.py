@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.cluster.stepping import (
     Node,
     Notes,
     Stepper,
-    initial_parts,
+    initial_variables,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, Harms
 from malachi_model.checker.model.malachi.fixes.paired_runs import added_harms, harms_of
@@ -51,8 +51,8 @@ class Side:
         self.script = script
         self._stepper = stepper = Stepper(script.setup, rules)
         self._audited: dict[tuple[Lines, Node, Notes], Harms] = {}
-        *parts, history = initial_parts(script.setup)
-        self.initial = State(stepper.encode_state(parts), stepper.encode_history(history))
+        *variables, history = initial_variables(script.setup)
+        self.initial = State(stepper.encode_state(variables), stepper.encode_history(history))
 
     def _perform(self, state: State, line: str) -> tuple[Node, Done]:
         work = self._stepper.intern_work(parse_task(line, is_atomic=True))

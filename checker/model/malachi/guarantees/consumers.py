@@ -112,7 +112,7 @@ def clip_skips(observer: Observation, skips: Iterable[Skip]) -> Iterator[Skip]:
 
 
 def _first_offset(observer: Observation, range_id: RangeId) -> int:
-    """Return where a range begins. After a known hole, it may have begun again further down."""
+    """Return where a range begins. After a known bug, it may have begun again further down."""
     first = observer.history.first_offsets.get(range_id)
     if first is None:
         return 0

@@ -1,7 +1,7 @@
 """The excuses: when an answer during a run may fail or be stale, and for what reason.
 
 Each follows from what the environment did, and never from a result of the rules. Safety has none,
-and all of them end when service is due. `docs/reference/promises.md` shows the table.
+and all of them end when liveness is required. `docs/reference/promises.md` shows the table.
 """
 
 from collections.abc import Callable, Iterable
@@ -167,7 +167,7 @@ def on_settled(observer: Observation, fact: facts.Settled) -> None:
     observer.update(fencing=frozenset(), closing=frozenset())
 
 
-def on_service_due(observer: Observation, fact: facts.ServiceDue) -> None:
+def on_liveness_required(observer: Observation, fact: facts.LivenessRequired) -> None:
     """End every excuse: each frontend must now serve all records, settings and requests."""
     on_settled(observer, facts.Settled(fact.now))
     history = observer.history

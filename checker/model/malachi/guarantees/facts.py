@@ -91,7 +91,7 @@ class Settled:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceDue:
+class LivenessRequired:
     """The faults have ended and the background jobs have had their rounds: every excuse ends."""
 
     ranges: frozenset[RangeId]
@@ -499,12 +499,12 @@ class Retaining:
 
 
 @dataclass(frozen=True, slots=True)
-class HoleOpened:
-    """The run has just triggered the named hole, a known flaw of the documented protocol."""
+class BugTriggered:
+    """The run has just triggered the named bug, a known flaw of the documented protocol."""
 
     name: str
     unless_heard: RangeId | None = None
-    """The hole stays closed if an answer has told the frontend where this range ends."""
+    """The bug stays closed if an answer has told the frontend where this range ends."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ ANSWER_TYPES: Mapping[str, type] = {
     name: next(iter(get_type_hints(each).values())) for name, each in INVARIANTS.items()
 }
 """The type of each invariant's one parameter, by the invariant's name."""
-JUDGES: Mapping[type, tuple[Judgement, ...]] = {
+INVARIANTS_BY_ANSWER: Mapping[type, tuple[Judgement, ...]] = {
     kind: tuple(INVARIANTS[name] for name, its in ANSWER_TYPES.items() if its is kind)
     for kind in ANSWER_TYPES.values()
 }
@@ -26,7 +26,7 @@ def check_answers(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[
     """Return the names of the invariants that answers break, and of those that apply to them."""
     broken, met = set[str](), set[str]()
     for answer in answers:
-        for invariant in JUDGES[type(answer)]:
+        for invariant in INVARIANTS_BY_ANSWER[type(answer)]:
             if premise_of(invariant).is_met(answer):
                 met.add(invariant.__name__)
             if not invariant(answer):
@@ -37,5 +37,10 @@ def check_answers(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[
 def broken_invariants(answers: Iterable[Answer]) -> frozenset[str]:
     """Return the names of the invariants that some answer breaks."""
     return frozenset(
-        [each.__name__ for answer in answers for each in JUDGES[type(answer)] if not each(answer)]
+        [
+            each.__name__
+            for answer in answers
+            for each in INVARIANTS_BY_ANSWER[type(answer)]
+            if not each(answer)
+        ]
     )

@@ -152,7 +152,7 @@ class History:
     is_disturbed: bool = False
     """Whether a fault has had a lasting effect since the cluster last settled."""
     holes: frozenset[str] = frozenset()
-    """The holes (known flaws of the documented protocol) that this run has triggered."""
+    """The bugs (known flaws of the documented protocol) that this run has triggered."""
     fence_waits: Map[tuple[str, SegmentId], Millis] = Map()
     """For how long each pending fence has waited, if for less than a window but for some time."""
     produce_waits: Map[Waiting, Millis] = Map()

@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.guarantees import (
     requests,
 )
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.model.malachi.guarantees.harm import JUDGES
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS_BY_ANSWER
 from malachi_model.checker.model.malachi.guarantees.notes import (
     OF_EXPOSURE,
     OF_HISTORY,
@@ -88,8 +88,8 @@ def on_acting(observer: Observation, fact: facts.Acting) -> None:
     observer.name = fact.frontend
 
 
-def on_hole_opened(observer: Observation, fact: facts.HoleOpened) -> None:
-    """Record that a known hole opened, unless the frontend knows where `unless_heard` ends."""
+def on_bug_triggered(observer: Observation, fact: facts.BugTriggered) -> None:
+    """Record that a known bug opened, unless the frontend knows where `unless_heard` ends."""
     if (
         fact.unless_heard
         and fact.unless_heard in observer.exposure.ends | observer.exposure.old_ends
@@ -115,7 +115,7 @@ def pass_to_invariants(observer: Observation, answer: Answer) -> None:
 
 SUBJECTS = (excuses, requests, closing, freshness, records, consumers)
 HANDLERS: Mapping[type, Callable[[Observation, Any], None]] = {
-    **dict.fromkeys(JUDGES, pass_to_invariants),
+    **dict.fromkeys(INVARIANTS_BY_ANSWER, pass_to_invariants),
     **{
         [*get_type_hints(function).values()][1]: function
         for names in (globals(), *map(vars, SUBJECTS))

@@ -24,7 +24,7 @@ from malachi_model.checker.model.malachi.invariants.table import (
 )
 from malachi_model.spec.premises import Judgement, events_of, laws_read
 
-Judges = Literal["state", "change", "event", "question"]
+SubjectKind = Literal["state", "change", "event", "question"]
 """What an invariant is checked on: a state, a change of state, an event, or a `question`.
 
 A question is a read-only call that the search makes in a state.
@@ -44,7 +44,7 @@ class Binding:
     """One way to check an invariant: on which states or events, and with which arguments."""
 
     invariant: Judgement
-    judges: Judges
+    subject_kind: SubjectKind
     keys: tuple[str, ...]
     """For each parameter of the invariant, the key in `table` that says how to compute it."""
     needs: tuple[Need, ...]
@@ -99,9 +99,11 @@ def _derive_bindings(invariant: Judgement) -> Iterator[Binding | None]:
     if instead.only is not None:
         triggers = [_narrow_trigger(each, instead.only) for each in triggers]
 
-    def subjects_for_kind(judges: Judges) -> Each | None:
+    def subjects_for_kind(subject_kind: SubjectKind) -> Each | None:
         """Return the function that yields the items to check for this kind, or None."""
-        return instead.each or next((v for k, v in SUBJECTS[judges].items() if k in keys), None)
+        return instead.each or next(
+            (v for k, v in SUBJECTS[subject_kind].items() if k in keys), None
+        )
 
     if instead.asks is not None:
         yield _make_binding(invariant, "question", keys, instead.asks)
@@ -134,7 +136,7 @@ def _parameter_keys(invariant: Judgement) -> Iterator[str]:
 
 def _make_binding(
     invariant: Judgement,
-    judges: Judges,
+    subject_kind: SubjectKind,
     keys: tuple[str, ...],
     each: Each | None,
     triggers: tuple[Trigger, ...] = (),
@@ -148,7 +150,7 @@ def _make_binding(
         _event_selector(each.subjects, triggers) if triggers else _state_selector(each.subjects)
     )
     calls = frozenset[str]().union(*(one.calls for one in triggers))
-    return Binding(invariant, judges, keys, tuple(dict.fromkeys(needs)), select, calls)
+    return Binding(invariant, subject_kind, keys, tuple(dict.fromkeys(needs)), select, calls)
 
 
 @cache

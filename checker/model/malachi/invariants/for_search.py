@@ -30,7 +30,7 @@ class ModelView:
     """An adapter that exposes a model's states and events to the invariants."""
 
     steps: Sequence[Step]
-    parts: Mapping[Need, tuple[str, ...]]
+    variables: Mapping[Need, tuple[str, ...]]
     """For each kind of data (`Need`) in the model, the state variables that hold it."""
     state: Callable[[Parts, Parts | None], Queries]
     """Builds the `Queries` that invariants query from the values of state variables.
@@ -63,7 +63,9 @@ class ModelView:
     def _available_data(self, names: Collection[str]) -> frozenset[Need]:
         """Return the kinds of data that are available from the named state variables."""
         return frozenset(
-            need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
+            need
+            for need, variables in self.variables.items()
+            if not variables or {*variables} & {*names}
         )
 
 
@@ -103,16 +105,20 @@ def as_search_invariant(
     Returns None if the model lacks the data that the invariant needs. A violation is tolerated if
     one of `findings` explains it.
     """
-    bindings = sorted(bindings_of(invariant), key=lambda each: each.judges != "question")
+    bindings = sorted(bindings_of(invariant), key=lambda each: each.subject_kind != "question")
     if not bindings:
         return None
     binding, name = bindings[0], invariant.__name__
     recogniser = RECOGNISERS.get(name)
     known = [each for each in recogniser.in_searches if each in findings] if recogniser else []
     said = name, clause_cited(invariant), in_words(invariant)
-    if binding.judges in {"state", "question"} and all(it in source.parts for it in binding.needs):
+    if binding.subject_kind in {"state", "question"} and all(
+        it in source.variables for it in binding.needs
+    ):
         needs = (*binding.needs, *(recogniser.needs if recogniser and known else ()))
-        reads = tuple(dict.fromkeys(part for it in needs for part in source.parts.get(it, ())))
+        reads = tuple(
+            dict.fromkeys(variable for it in needs for variable in source.variables.get(it, ()))
+        )
         is_of_each = needs == ("frontends",)
         ask = partial(_state_predicate, source, binding.select, reads, is_of_each)
         return Law(*said, reads, *_search_predicates(binding, known, ask), is_of_each=is_of_each)
@@ -133,7 +139,7 @@ def _applies_to_rule(binding: Binding, able: Footprint) -> bool:
     one.
     """
     needs = frozenset(binding.needs)
-    match binding.judges:
+    match binding.subject_kind:
         case "event":
             return needs <= able.reads and bool(binding.calls & able.calls)
         case "change":

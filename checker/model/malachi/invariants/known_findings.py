@@ -3,7 +3,7 @@
 A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
 state but not the path to it, so it recognises a finding by its effect on the state. In a recorded
 run, facts about the past (`Marks`) identify more findings. An invariant of harm is attributed to
-the holes that its run has triggered (`Tolerance`).
+the bugs that its run has triggered (`Tolerance`).
 
 F36 is not here. It breaks no invariant, but blocks writes to a range for ever: see
 `model/malachi/mechanisms/progress.py`.
@@ -57,39 +57,39 @@ def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
 
 
 class Tolerance(NamedTuple):
-    """Decides which violations are tolerated because a known hole explains them."""
+    """Decides which violations are tolerated because a known bug explains them."""
 
-    holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """Each hole, with the invariants that it is known to break."""
+    bugs: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Each bug, with the invariants that it is known to break."""
 
     def also_tolerating(self, invariants: tuple[str, ...]) -> "Tolerance":
-        """Return a tolerance in which each hole may break these invariants too."""
-        return Tolerance(tuple((hole, (*breaks, *invariants)) for hole, breaks in self.holes))
+        """Return a tolerance in which each bug may break these invariants too."""
+        return Tolerance(tuple((bug, (*breaks, *invariants)) for bug, breaks in self.bugs))
 
     def not_tolerating(self, invariants: frozenset[str]) -> "Tolerance":
-        """Return a tolerance in which no hole may break these invariants."""
+        """Return a tolerance in which no bug may break these invariants."""
         return Tolerance(
             tuple(
-                (hole, tuple(each for each in breaks if each not in invariants))
-                for hole, breaks in self.holes
+                (bug, tuple(each for each in breaks if each not in invariants))
+                for bug, breaks in self.bugs
             )
         )
 
-    def holes_of(self, invariant: str, opened: frozenset[str]) -> tuple[str, ...]:
-        """Return the holes that the run has triggered (`opened`) and that can break `invariant`."""
-        return tuple(it for it, breaks in self.holes if it in opened and invariant in breaks)
+    def protocol_bugs_of(self, invariant: str, opened: frozenset[str]) -> tuple[str, ...]:
+        """Return the bugs that the run has triggered (`opened`) and that can break `invariant`."""
+        return tuple(it for it, breaks in self.bugs if it in opened and invariant in breaks)
 
-    def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
-        """Return the first triggered (`opened`) hole that can break `invariant`, or None."""
-        return next(iter(self.holes_of(invariant, opened)), None)
+    def protocol_bug_of(self, invariant: str, opened: frozenset[str]) -> str | None:
+        """Return the first triggered (`opened`) bug that can break `invariant`, or None."""
+        return next(iter(self.protocol_bugs_of(invariant, opened)), None)
 
     def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
         """Return whether a violation of `invariant` is explained, but cannot explain other ones.
 
-        That is so if some triggered (`opened`) holes can break it, and they break nothing else.
+        That is so if some triggered (`opened`) bugs can break it, and they break nothing else.
         """
-        holes = self.holes_of(invariant, opened)
-        return bool(holes) and all(its == (invariant,) for it, its in self.holes if it in holes)
+        bugs = self.protocol_bugs_of(invariant, opened)
+        return bool(bugs) and all(its == (invariant,) for it, its in self.bugs if it in bugs)
 
 
 def _sealed_end_in(view: View, segment_id: SegmentId) -> Offset | None:

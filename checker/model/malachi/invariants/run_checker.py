@@ -86,7 +86,7 @@ def why_not_judged(name: str) -> str | None:
         return "it is about a repair, and takes the internal events of a cluster"
     if name in SAID_TWICE:
         return f"{SAID_TWICE[name]} says the same"
-    bindings = [it for it in bindings_of(all_invariants()[name]) if it.judges != "question"]
+    bindings = [it for it in bindings_of(all_invariants()[name]) if it.subject_kind != "question"]
     if not bindings:
         return "it takes values that no event shows"
     return next((UNMET[each] for each in bindings[0].needs if each in UNMET), None)
@@ -113,7 +113,7 @@ def _invariants_for_runs(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Bi
         if why_not_judged(name) is None and (name in tempting or not is_tempting(invariant))
         if mode == "authoritative" or name not in OF_AUTHORITATIVE
         for each in bindings_of(invariant)
-        if each.judges != "question"
+        if each.subject_kind != "question"
     ]
     chosen.sort(key=_binding_sort_key)
     return tuple((each, each.as_predicate(each.invariant, otherwise=True)) for each in chosen)
@@ -144,10 +144,14 @@ def _precondition_of(binding: Binding) -> Test:
 def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
     """Return the key that sets the order in which invariants are checked and reported."""
     told = (TOLD.index(key) for key in binding.keys if key in TOLD)
-    return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
+    return (
+        binding.subject_kind == "event",
+        "replicas" in binding.needs,
+        max(told, default=len(TOLD)),
+    )
 
 
-class RunJudge:
+class RunChecker:
     """Checks the invariants on the events of one run, in order, and reports each at most once."""
 
     def __init__(

@@ -9,7 +9,7 @@ from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_log
 from malachi_model.checker.model.malachi.mechanisms.rule_variants import give_up_batch
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Conditions,
     Outcomes,
@@ -50,29 +50,29 @@ PAGE = Count(1)
 """The consumer's page size. It is one record, so that reading a page is atomic."""
 
 
-def broker_steps(world: World, rules: Rules) -> Iterator[Step]:
+def broker_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps of every storage broker, in a scope that models each broker separately."""
-    for slot in world.batch_variables if world.has_brokers else ():
-        for seq in range(world.segments):
-            yield from _BrokerAppend(world, rules, slot, segment_of(seq)).steps()
-        for broker in world.brokers:
-            parts = (slot.partition(".")[0], slot, broker)
+    for slot in settings.batch_variables if settings.has_brokers else ():
+        for seq in range(settings.segments):
+            yield from _BrokerAppend(settings, rules, slot, segment_of(seq)).steps()
+        for broker in settings.brokers:
+            variables = (slot.partition(".")[0], slot, broker)
             bounce, name = _Bounce(rules, slot), f"{slot} finds {broker} down"
             missed: Conditions = {slot: partial(_is_sent_to, broker), broker: is_down}
-            yield step(name, "bounce", parts, parts[:2], bounce, missed, makes=["give_up"])
-    for name in world.frontends if world.has_brokers else ():
-        for seq in range(world.segments):
-            for broker in world.brokers:
+            yield step(name, "bounce", variables, variables[:2], bounce, missed, makes=["give_up"])
+    for name in settings.frontends if settings.has_brokers else ():
+        for seq in range(settings.segments):
+            for broker in settings.brokers:
                 yield from _BrokerFence(rules, name, broker, seq).steps()
-    for broker in world.brokers if world.may(FaultKind.STOP) else ():
-        yield from _stop_steps(world, rules, broker)
+    for broker in settings.brokers if settings.may(FaultKind.STOP) else ():
+        yield from _stop_steps(settings, rules, broker)
 
 
 def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
     return isinstance(slot, Sent) and slot.dispatch.primary == broker
 
 
-def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
+def _stop_steps(settings: ScopeSettings, rules: Rules, broker: Broker) -> Iterator[Step]:
     """Yield the steps in which a broker stops, comes back, or comes back without its disk.
 
     A message on its way to the broker may find it down, or arrive once it is back.
@@ -94,13 +94,21 @@ def _stop_steps(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
             calls.add_outer("store_drop", segment=segment_of(seq), broker=broker)
         return [done(label, (True, *blank), calls)] if rules.may_return_blank else ()
 
-    parts = (broker, *(copy_name(broker, seq) for seq in range(world.segments)))
-    yield fault(f"{broker} stops", "stop", parts[:1], parts[:1], stop, {broker: is_up})
-    yield step(f"{broker} comes back", "come back", parts, parts, come_back, {broker: is_down})
-    if world.may(FaultKind.DISK):
+    variables = (broker, *(copy_name(broker, seq) for seq in range(settings.segments)))
+    yield fault(f"{broker} stops", "stop", variables[:1], variables[:1], stop, {broker: is_up})
+    yield step(
+        f"{broker} comes back", "come back", variables, variables, come_back, {broker: is_down}
+    )
+    if settings.may(FaultKind.DISK):
         name = f"{broker} comes back blank"
         yield fault(
-            name, "lose disk", parts, parts, lose_disk, {broker: is_down}, makes=["store_drop"]
+            name,
+            "lose disk",
+            variables,
+            variables,
+            lose_disk,
+            {broker: is_down},
+            makes=["store_drop"],
         )
 
 
@@ -113,7 +121,7 @@ class _BrokerAppend:
     miss that follower.
     """
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     slot: str
     segment_id: SegmentId
@@ -125,7 +133,7 @@ class _BrokerAppend:
 
     def steps(self) -> Iterator[Step]:
         """Yield the normal append step and, if allowed, a fault in which followers miss it."""
-        slot, brokers = self.slot, self.world.brokers
+        slot, brokers = self.slot, self.settings.brokers
         writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (
             (*writes, *brokers),
@@ -133,7 +141,7 @@ class _BrokerAppend:
             {slot: self.is_sent_here},
         )
         yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
-        if self.world.may(FaultKind.MISS):
+        if self.settings.may(FaultKind.MISS):
             label = f"{name} short"
             yield fault(
                 label, "append short", reads, writes, self.deliver_to_some, sent, makes=APPEND
@@ -143,22 +151,22 @@ class _BrokerAppend:
         """Return whether a batch is on its way to the segment."""
         return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
 
-    def deliver_to_all(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def deliver_to_all(self, slot: Sent, *variables: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and through it to all followers that are up."""
-        return self._append_outcomes(slot, parts, is_short=False)
+        return self._append_outcomes(slot, variables, is_short=False)
 
-    def deliver_to_some(self, slot: Sent, *parts: Hashable) -> Outcomes:
+    def deliver_to_some(self, slot: Sent, *variables: Hashable) -> Outcomes:
         """Deliver the batch to the primary, and let at least one live follower miss it."""
-        return self._append_outcomes(slot, parts, is_short=True)
+        return self._append_outcomes(slot, variables, is_short=True)
 
     def _append_outcomes(
-        self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool
+        self, slot: Sent, variables: tuple[Hashable, ...], *, is_short: bool
     ) -> Outcomes:
         """Return the possible outcomes of a batch's arrival, or none if its primary is down.
 
         If `is_short`, at least one live follower misses the batch. Otherwise all of them get it.
         """
-        logs, ups = halves_by_broker(self.world.brokers, parts)
+        logs, ups = halves_by_broker(self.settings.brokers, variables)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
         sizes = range(len(live)) if is_short else [len(live)]
@@ -168,7 +176,7 @@ class _BrokerAppend:
                 held, sent.replica_set, sent.base_offset, sent.records, frozenset(reached)
             )
             answered = Answered(sent, reply, slot.is_again)
-            values = (answered, *(copies.get(broker) for broker in self.world.brokers))
+            values = (answered, *(copies.get(broker) for broker in self.settings.brokers))
             is_new = all(values != each.values for each in found)
             if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
                 same = [each for each in reached if copies.get(each) == held.get(each)]
@@ -264,12 +272,12 @@ class _BrokerFence:
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
 
-def read_steps(world: World, rules: Rules) -> Iterator[Step]:
+def read_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps in which the consumer reads each segment, if the scope has reads."""
-    for seq in range(world.segments if world.reads else 0):
-        copies = (copy_name(broker, seq) for broker in world.brokers)
-        reads = (world.frontends[0], "consumer", *copies, *world.brokers)
-        read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_pages_left}
+    for seq in range(settings.segments if settings.reads else 0):
+        copies = (copy_name(broker, seq) for broker in settings.brokers)
+        reads = (settings.frontends[0], "consumer", *copies, *settings.brokers)
+        read, left = _Consume(settings, rules, segment_of(seq)), {"consumer": _has_pages_left}
         title = f"the consumer reads s{seq}"
         yield step(title, "consume", reads, reads[1:2], read, left, makes=["read_consume"])
 
@@ -289,13 +297,13 @@ class _OtherSegmentError(Exception):
 class _Consume:
     """The rule in which the consumer reads one page from a copy of this segment."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     segment_id: SegmentId
 
-    def __call__(self, front: Frontend, consumer: Reader, *parts: Hashable) -> Outcomes:
+    def __call__(self, front: Frontend, consumer: Reader, *variables: Hashable) -> Outcomes:
         """[RDG-17] Deliver the consumer's next record, if it is read from this segment."""
-        logs, ups = halves_by_broker(self.world.brokers, parts)
+        logs, ups = halves_by_broker(self.settings.brokers, variables)
         held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
 
         def read_from_broker(
@@ -309,7 +317,7 @@ class _Consume:
             replica_set = metadata_of(front.view, TOPIC).segments[segment_id].replica_set
             return self.rules.serve(held, replica_set, broker, offset, most)
 
-        calls = Recorder(self.rules, self.world.frontends[0])
+        calls = Recorder(self.rules, self.settings.frontends[0])
         try:
             page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read_from_broker)
         except _OtherSegmentError:

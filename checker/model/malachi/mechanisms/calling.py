@@ -28,7 +28,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     without_guesses,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
     done,
@@ -41,8 +41,8 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     BROKERS,
     GROUP,
     TOPIC,
+    CommandResult,
     Reads,
-    Told,
     record_of,
     segment_of,
 )
@@ -85,22 +85,24 @@ CALL_OF: Mapping[type, str] = {
 }
 
 
-def call_steps(world: World, rules: Rules) -> Iterator[Step]:
+def call_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps of a scope without stores that send commands to the control plane.
 
     These are the frontends' calls, an operator's commands, and commands that arrive after their
     sender gave up.
     """
-    for slot, order in world.calls.items():
-        yield from _CallSteps(world, rules, slot.partition(".")[0], slot, order).steps()
-    for number, command in enumerate(world.operator, start=1):
-        parts, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
+    for slot, order in settings.calls.items():
+        yield from _CallSteps(settings, rules, slot.partition(".")[0], slot, order).steps()
+    for number, command in enumerate(settings.operator, start=1):
+        variables, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
         title = f"o.{number} is done"
-        due = {parts[0]: is_not_made}
-        yield step(title, "operate", parts, parts, operate, due, makes=OTHERS)
-    if world.may(FaultKind.LATENESS):
-        parts, late = ("late", "control"), {"late": is_not_none}
-        yield step("a command lands late", "land", parts, parts, _Land(rules), late, makes=OTHERS)
+        due = {variables[0]: is_not_made}
+        yield step(title, "operate", variables, variables, operate, due, makes=OTHERS)
+    if settings.may(FaultKind.LATENESS):
+        variables, late = ("late", "control"), {"late": is_not_none}
+        yield step(
+            "a command lands late", "land", variables, variables, _Land(rules), late, makes=OTHERS
+        )
 
 
 def is_not_made(done: bool) -> bool:
@@ -115,9 +117,9 @@ def is_ok(reply: CommandReply | Refusal) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _CallSteps:
-    """The steps in which a frontend makes one of the calls listed in `World.orders`."""
+    """The steps in which a frontend makes one of the calls listed in `ScopeSettings.orders`."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     name: str
     slot: str
@@ -125,7 +127,7 @@ class _CallSteps:
 
     def steps(self) -> Iterator[Step]:
         """Yield the step that makes the call, and those in which an allowed fault hits it."""
-        name, slot, may = self.name, self.slot, self.world.may
+        name, slot, may = self.name, self.slot, self.settings.may
         told, due = (name, slot, "control"), {slot: is_nothing}
         call = CALL_OF[type(self.order)]
         if isinstance(self.order, Members | Racks | Sweep):
@@ -141,7 +143,7 @@ class _CallSteps:
             )
             return
         rule_name = "open" if isinstance(self.order, Open) else "command"
-        reads = (*told, *((f"{name}.reads",) if name in self.world.readers else ()))
+        reads = (*told, *((f"{name}.reads",) if name in self.settings.readers else ()))
         yield step(
             f"{slot} is called", rule_name, reads, reads, self.call_answered, due, makes=[call]
         )
@@ -174,7 +176,7 @@ class _CallSteps:
             (FaultKind.UNANSWERED, Delivery.UNANSWERED),
         ):
             values, calls = self._make_call(front, ControlPlane(self.rules, view, delivery))
-            if self.world.may(kind) and values[1].heard:
+            if self.settings.may(kind) and values[1].heard:
                 label = f"{self.name} {describe(self.order)}: {kind.value}"
                 outcomes.append(done(label, values, calls))
         return outcomes
@@ -195,17 +197,17 @@ class _CallSteps:
 
     def _make_call(
         self, front: Frontend, plane: ControlPlane
-    ) -> tuple[tuple[Frontend, Told, View], Recorder]:
+    ) -> tuple[tuple[Frontend, CommandResult, View], Recorder]:
         """Make the call, and return ((new frontend, result, new control plane), event recorder)."""
         calls = Recorder(self.rules, self.name)
-        called, reply = run_order(self.world, calls, self.order, front, plane.tell)
+        called, reply = run_order(self.settings, calls, self.order, front, plane.tell)
         if isinstance(self.order, Sweep):
             calls.annotate(is_by_age=True)
-        return (called, Told(commands_in(calls.events[0]), reply), plane.view), calls
+        return (called, CommandResult(commands_in(calls.events[0]), reply), plane.view), calls
 
 
 def run_order(  # noqa: PLR0911 - one case for each call
-    world: World, rules: Rules, order: Order, front: Frontend, tell: CommandFun
+    settings: ScopeSettings, rules: Rules, order: Order, front: Frontend, tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
     """Make the call `order`, with `tell` to send commands; return the new frontend and reply."""
     match order:
@@ -222,7 +224,7 @@ def run_order(  # noqa: PLR0911 - one case for each call
             return rules.apply_heal_reply(front, commands, tell)
         case Open(topic):
             batch = (record_of("f", 1, 1),)
-            planned, reply = rules.produce_plan(front, topic, batch, tell, world.policies.get)
+            planned, reply = rules.produce_plan(front, topic, batch, tell, settings.policies.get)
             return without_guesses(planned), Ok() if isinstance(reply, Planned) else reply
         case Members(brokers):
             heard = rules.set_brokers(front, brokers)
@@ -264,20 +266,20 @@ class _Land:
         return [done(f"late, the control plane hears: {describe(late)}", (None, now), calls)]
 
 
-def overlapping_refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
+def overlapping_refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps that begin and finish concurrent refreshes, or restart a frontend."""
-    for name in world.readers if world.is_calls_only else ():
+    for name in settings.readers if settings.is_calls_only else ():
         reads, refresh = f"{name}.reads", _ConcurrentRefresh(rules, name)
-        free, seen = {reads: world.may_begin_read}, (reads, "control")
+        free, seen = {reads: settings.may_begin_read}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(f"{name} begins to read", "read", seen, (reads,), refresh.begin_read, free)
         makes = with_unanswered("refresh")
         yield step(f"{name} refreshes", "install", told, told, refresh.install, makes=makes)
-        if world.may(FaultKind.UNREAD):
+        if settings.may(FaultKind.UNREAD):
             yield fault(
                 f"{name} reads a part", "read part", seen, (reads,), refresh.read_part, free
             )
-        if world.may(FaultKind.RESTART):
+        if settings.may(FaultKind.RESTART):
             both = (name, reads)
             known = (name, *seen)
             yield fault(
@@ -335,24 +337,27 @@ RING = ((vocabulary.VnodeId("v1"), 1 << 31), (vocabulary.VnodeId("v2"), (1 << 32
 """The hash ring of the control plane's two shards (vnodes): topic `u` is on v1, `t` on v2."""
 
 
-def initial_call_state(world: World) -> dict[str, Hashable]:
+def initial_call_state(settings: ScopeSettings) -> dict[str, Hashable]:
     """Return the initial state of a scope without stores, as a mapping from names to values.
 
     Its control plane has two shards (vnodes), and lists the topic `t`.
     """
     view = vnodes.sharded(RING)
-    for command in (CreateTopic(TOPIC, 1), *world.earlier):
+    for command in (CreateTopic(TOPIC, 1), *settings.earlier):
         view, _ = vnodes.command(view, command, NOW)
-    front, reads = Frontend(world.options, view), zip(world.frontends, world.refreshes, strict=True)
-    parts: dict[str, Hashable] = {
-        name: journal(front) if name in world.readers else front for name in world.frontends
+    front, reads = (
+        Frontend(settings.options, view),
+        zip(settings.frontends, settings.refreshes, strict=True),
+    )
+    variables: dict[str, Hashable] = {
+        name: journal(front) if name in settings.readers else front for name in settings.frontends
     }
-    parts["control"] = view
-    parts |= dict.fromkeys(world.calls)
-    parts |= {f"o.{number}": False for number in range(1, len(world.operator) + 1)}
-    parts |= {f"{name}.reads": Reads(left) for name, left in reads if left}
-    parts |= {"late": None} if world.may(FaultKind.LATENESS) else {}
-    return parts | ({"faults": world.faults} if world.faults else {})
+    variables["control"] = view
+    variables |= dict.fromkeys(settings.calls)
+    variables |= {f"o.{number}": False for number in range(1, len(settings.operator) + 1)}
+    variables |= {f"{name}.reads": Reads(left) for name, left in reads if left}
+    variables |= {"late": None} if settings.may(FaultKind.LATENESS) else {}
+    return variables | ({"faults": settings.faults} if settings.faults else {})
 
 
 P, Q, R = vocabulary.PolicyName("p"), vocabulary.PolicyName("q"), vocabulary.PolicyName("r")
@@ -373,14 +378,14 @@ FAULTS_OF_CALLS = frozenset(
     }
 )
 """The kinds of faults that can happen in a scope without stores."""
-commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
+commanded = partial(ScopeSettings, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
 """Makes the settings of a scope without stores, whose frontends only make listed calls."""
 
 FOUR = (*BROKERS, vocabulary.Broker("b4"))
 MOVE = SetSegmentReplicas(segment_of(0), BROKERS[1:])
 SEAL = SealSegment(segment_of(0), vocabulary.Count(1), vocabulary.ByteSize(1), NOW)
 
-COMMANDED: Mapping[str, World] = {
+COMMANDED: Mapping[str, ScopeSettings] = {
     "journal": commanded(
         orders=((Create(), commit_at(1), Bind(P)), (Create(bits=2), commit_at(2))),
         operator=(BindTopicPolicy(TOPIC, Q),),

@@ -18,7 +18,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     restart_without_journal,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, step
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     GROUP,
@@ -54,31 +54,31 @@ FAILING = Failed("unavailable")
 RESUME = ("committed_offsets",)
 
 
-def consumer_steps(world: World, rules: Rules) -> Iterator[Step]:
+def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield every step of the consumer and of the frontend that it reads from."""
-    if not world.has_consumer:
+    if not settings.has_consumer:
         return
-    reader, troubles = _ConsumerRules(world, rules), world.troubles
+    reader, troubles = _ConsumerRules(settings, rules), settings.troubles
     idle, busy = {"c1": awaits_no_page}, {"c1": awaits_page}
     stored, told = ("f1", "control", "logs"), ("f1", "c1", "control", "troubles")
     asks = ("f1", "c1", "control", "logs", "past", "troubles")
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
-    for budget in world.budgets:
+    for budget in settings.budgets:
         ask = partial(reader.request_page, Count(budget))
         yield step(f"c1 reads {budget}", "page", asks, served, ask, idle, makes=["read_consume"])
     yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.receive_page, busy)
     yield step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh, makes=REFRESH + RECOVER)
-    if world.future.shapes or world.future.own:
+    if settings.future.shapes or settings.future.own:
         yield step(
             "c1 moves", "move", ("f1", "c1"), ("c1",), reader.move_to_child, idle, makes=RESUME
         )
-    if not world.is_recovered_at_once:
+    if not settings.is_recovered_at_once:
         yield step("f1 recovers", "recover", stored, ("f1",), reader.recover, makes=RECOVER)
     if troubles.restarts:
-        parts = ("f1", "troubles")
+        variables = ("f1", "troubles")
         makes = ("restart", *RECOVER, *(["seed_unrecovered_range"] if troubles.mutes else []))
         yield step(
-            "f1 restarts", "reboot", (*stored, "troubles"), parts, reader.restart, makes=makes
+            "f1 restarts", "reboot", (*stored, "troubles"), variables, reader.restart, makes=makes
         )
     if troubles.commits:
         yield step("c1 commits", "commit", told, told, reader.commit, idle, makes=["commit_offset"])
@@ -118,7 +118,7 @@ def log_reader(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAIL
 class _ConsumerRules:
     """The rules for one consumer, and for the frontend that serves it."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
 
     def request_page(
@@ -174,7 +174,7 @@ class _ConsumerRules:
         """Refresh the frontend's view and, in some scopes, recover the ends of its ranges too."""
         calls = self._new_recorder_for_f1()
         installed = calls.install(front, view)
-        if self.world.is_recovered_at_once:
+        if self.settings.is_recovered_at_once:
             installed = self._recover_ends_if_due(calls, installed, logs)
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
@@ -241,7 +241,7 @@ class _ConsumerRules:
         Return three things: the page; a tuple of the updated consumer and, if it can change, the
         updated frontend; and the recorder that holds the events.
         """
-        stores = log_reader(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
+        stores = log_reader(logs, fails_at, Eof() if self.settings.is_absence_eof else FAILING)
         calls = self._new_recorder_for_f1()
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
         reads = effects_of(calls.events[0], "read")

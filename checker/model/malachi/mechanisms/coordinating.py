@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.mechanisms.orders import describe
 from malachi_model.checker.model.malachi.mechanisms.refreshing import REFRESH
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_log
 from malachi_model.checker.model.malachi.mechanisms.rule_variants import LATER, ControlPlane
-from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Conditions,
     Outcomes,
@@ -82,20 +82,20 @@ PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fen
 BEGIN = (*REFRESH, "failover_candidates")
 
 
-def coordinator_steps(world: World, rules: Rules) -> Iterator[Step]:
+def coordinator_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield every step of the coordinator, and the steps that move replicas of active segments."""
-    is_moved = world.may(FaultKind.MOVE) or world.may(FaultKind.TURN)
+    is_moved = settings.may(FaultKind.MOVE) or settings.may(FaultKind.TURN)
     tasks: tuple[tuple[type[_DutySteps], bool], ...] = (
-        (_FailoverDuty, world.has_duty(Duty.FAILOVER)),
+        (_FailoverDuty, settings.has_duty(Duty.FAILOVER)),
         (_Replacement, is_moved),
-        (_OrphanedFence, world.has_duty(Duty.ORPHANS)),
-        (_Overrun, world.has_duty(Duty.OVERRUNS)),
-        (_SelfHealing, world.has_duty(Duty.HEALING)),
-        (_Retention, world.has_duty(Duty.RETENTION)),
+        (_OrphanedFence, settings.has_duty(Duty.ORPHANS)),
+        (_Overrun, settings.has_duty(Duty.OVERRUNS)),
+        (_SelfHealing, settings.has_duty(Duty.HEALING)),
+        (_Retention, settings.has_duty(Duty.RETENTION)),
     )
     for task, is_done in tasks:
-        for seq in range(world.segments if is_done else 0):
-            yield from task(world, rules, segment_of(seq)).steps()
+        for seq in range(settings.segments if is_done else 0):
+            yield from task(settings, rules, segment_of(seq)).steps()
 
 
 def is_active(front: Frontend, segment_id: SegmentId) -> bool:
@@ -108,7 +108,7 @@ def is_active(front: Frontend, segment_id: SegmentId) -> bool:
 class _DutySteps:
     """The base class for the steps of one coordinator duty, such as failover, on one segment."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     segment_id: SegmentId
 
@@ -124,16 +124,16 @@ class _DutySteps:
     @property
     def copy_variables(self) -> dict[Broker, str]:
         """For each broker, the name of the state variable that holds its copy of the segment."""
-        return {each: copy_name(each, self.segment_id.seq) for each in self.world.brokers}
+        return {each: copy_name(each, self.segment_id.seq) for each in self.settings.brokers}
 
     @property
     def own_variables(self) -> tuple[str, str]:
         """The names of the state variables for the coordinator's job and for its frontend."""
-        return ("coordinator", self.world.coordinator)
+        return ("coordinator", self.settings.coordinator)
 
     def recorder(self) -> Recorder:
         """Return an event recorder for the frontend that the coordinator runs on."""
-        return Recorder(self.rules, self.world.coordinator)
+        return Recorder(self.rules, self.settings.coordinator)
 
     def when_busy(self, kind: type[Pass]) -> Conditions:
         """Return a step condition: the coordinator has a job of type `kind` on this segment."""
@@ -143,8 +143,8 @@ class _DutySteps:
         return held is not None and isinstance(held, kind) and held.segment_id == self.segment_id
 
     def live_brokers(self, ups: Sequence[bool]) -> list[Broker]:
-        """Return the brokers that are up; `ups` has a flag for each of `world.brokers`."""
-        return [each for each, is_up in zip(self.world.brokers, ups, strict=True) if is_up]
+        """Return the brokers that are up; `ups` has a flag for each of `settings.brokers`."""
+        return [each for each, is_up in zip(self.settings.brokers, ups, strict=True) if is_up]
 
     def sending_steps(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
@@ -154,19 +154,21 @@ class _DutySteps:
         In one step all commands are answered. In the other a command or its answer is lost, and a
         later job finds the unfinished work again.
         """
-        name, parts, busy = (
+        name, variables, busy = (
             f"{self.place}: {rule_name}",
             (*self.own_variables, "control"),
             self.when_busy(kind),
         )
-        send = _CommandSender(self.rules, self.world.coordinator, decide, finish)
+        send = _CommandSender(self.rules, self.settings.coordinator, decide, finish)
         makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
-        yield step(name, rule_name, parts, parts, send.send_answered, busy, makes=makes)
-        if self.world.may(FaultKind.UNHEARD):
+        yield step(name, rule_name, variables, variables, send.send_answered, busy, makes=makes)
+        if self.settings.may(FaultKind.UNHEARD):
             unheard = f"{rule_name} unheard"
             title = f"{self.place}: {unheard}"
             rule = send.send_unanswered
-            yield fault(title, unheard, parts, parts, rule, busy, makes=unanswered_names(*makes))
+            yield fault(
+                title, unheard, variables, variables, rule, busy, makes=unanswered_names(*makes)
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +227,7 @@ class _FailoverDuty(_DutySteps):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps of a failover, in the order in which they happen."""
-        place, own, brokers = self.place, self.own_variables, self.world.brokers
+        place, own, brokers = self.place, self.own_variables, self.settings.brokers
         reads, busy = (*own, "control", *brokers), self.when_busy(FailingOver)
         yield step(
             f"{place} is to fail over",
@@ -241,23 +243,25 @@ class _FailoverDuty(_DutySteps):
             yield step(
                 f"{place} is shut", "find shut", seen, own, self.begin_if_fenced, IDLE, makes=BEGIN
             )
-        if self.world.may(FaultKind.SUSPICION):
+        if self.settings.may(FaultKind.SUSPICION):
             suspected = self.begin_on_suspicion
             yield fault(f"{place}: suspect", "suspect", reads, own, suspected, IDLE, makes=BEGIN)
-        if self.world.may(FaultKind.REPORT):
+        if self.settings.may(FaultKind.REPORT):
             reported = self.begin_on_failed_copy
             yield fault(f"{place}: report", "report", reads, own, reported, IDLE, makes=BEGIN)
         for broker, copy in self.copy_variables.items():
-            parts, up = ("coordinator", copy), {**busy, broker: is_up}
+            variables, up = ("coordinator", copy), {**busy, broker: is_up}
             ask, unheard = partial(self.fence, broker), partial(self.fence_unheard, broker)
-            yield step(f"{copy} is fenced", "ask", (*parts, broker), parts, ask, up, makes=FENCE)
-            if self.world.may(FaultKind.BREAK):
+            yield step(
+                f"{copy} is fenced", "ask", (*variables, broker), variables, ask, up, makes=FENCE
+            )
+            if self.settings.may(FaultKind.BREAK):
                 name = f"{copy} is fenced unheard"
                 yield fault(
-                    name, "ask unheard", (*parts, broker), (copy,), unheard, up, makes=FENCE
+                    name, "ask unheard", (*variables, broker), (copy,), unheard, up, makes=FENCE
                 )
         yield step(f"{place} is given up", "give up", (*own, *brokers), own[:1], self.give_up, busy)
-        if self.world.may(FaultKind.BREAK):
+        if self.settings.may(FaultKind.BREAK):
             yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.abandon, busy)
         yield from self.sending_steps("decide", FailingOver, self.plan_commands)
 
@@ -286,9 +290,11 @@ class _FailoverDuty(_DutySteps):
         """Begin a failover if the segment's primary is down and most of its replicas are up."""
         return self.begin_failover(front, view, self.live_brokers(ups))
 
-    def begin_if_fenced(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
+    def begin_if_fenced(
+        self, _: None, front: Frontend, view: View, *variables: Hashable
+    ) -> Outcomes:
         """If fenced followers block the segment, begin a failover as if its primary were dead."""
-        ups, copies = halves_by_broker(self.world.brokers, parts)
+        ups, copies = halves_by_broker(self.settings.brokers, variables)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
         if segment is None or not self.rules.is_shut(segment.replica_set, there):
@@ -311,7 +317,7 @@ class _FailoverDuty(_DutySteps):
         """For each broker, return the outcomes of a failover begun because its copy failed."""
         return [
             relabel(found, f"the copy at {broker} is reported, and {found.label}", found.values)
-            for broker in self.world.brokers
+            for broker in self.settings.brokers
             for found in self.begin_failover(front, view, self.live_brokers(ups), (broker,))
         ]
 
@@ -378,9 +384,9 @@ class _Replacement(_DutySteps):
     def _other_replica_sets(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
         """Yield the replica sets into which the scope's faults can change `replica_set`."""
         first, *followers = replica_set
-        if self.world.may(FaultKind.TURN):
+        if self.settings.may(FaultKind.TURN):
             yield (*followers, first)
-        for spare in self.world.brokers if self.world.may(FaultKind.MOVE) else ():
+        for spare in self.settings.brokers if self.settings.may(FaultKind.MOVE) else ():
             if spare not in replica_set:
                 yield (*replica_set[:-1], spare)
 
@@ -391,16 +397,16 @@ class _OrphanedFence(_DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield the steps that find a fenced primary and seal its segment, in order."""
         own, copies = self.own_variables, tuple(self.copy_variables.values())
-        reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
+        reads, writes = (*own, "control", *self.settings.brokers, *copies), (*own, *copies)
         makes = (*REFRESH, "store_probe")
         yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE, makes=makes)
         yield from self.sending_steps("adopt", Probed, self.seal_commands)
         busy = self.when_busy(Probed)
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
 
-    def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
+    def probe(self, _: None, front: Frontend, view: View, *variables: Hashable) -> Outcomes:
         """[HEA-14, HEA-16] Begin to seal an active segment if a probe finds its primary fenced."""
-        ups, copies = halves_by_broker(self.world.brokers, parts)
+        ups, copies = halves_by_broker(self.settings.brokers, variables)
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         live = [each for each, is_up in ups.items() if is_up]
@@ -436,7 +442,7 @@ class _Overrun(_DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield one truncation step for each copy of the segment."""
         for broker, copy in self.copy_variables.items():
-            reads = ("coordinator", copy, self.world.coordinator, broker, "control")
+            reads = ("coordinator", copy, self.settings.coordinator, broker, "control")
             cut, up = partial(self.truncate, broker), {**IDLE, str(broker): is_up}
             yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up, makes=["store_cut"])
 
@@ -473,8 +479,11 @@ class _Removal(_DutySteps):
 
     def skip_step(self, broker: Broker, name: str) -> Step:
         """Return the step in which a broker is down, and so keeps its copy."""
-        parts, down = ("coordinator", broker), {**self.removal_condition(broker), broker: is_down}
-        return step(name, "leave copy", parts, parts[:1], partial(self.skip, broker), down)
+        variables, down = (
+            ("coordinator", broker),
+            {**self.removal_condition(broker), broker: is_down},
+        )
+        return step(name, "leave copy", variables, variables[:1], partial(self.skip, broker), down)
 
     def skip(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
         """Skip a broker that is down, leaving its copy in place."""
@@ -489,7 +498,7 @@ class _Removal(_DutySteps):
 
     def must_await_batch(self, slots: Sequence[Hashable]) -> bool:
         """Return whether removal must wait for a batch that is on its way to the segment."""
-        return not self.world.is_late and any(
+        return not self.settings.is_late and any(
             isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id for slot in slots
         )
 
@@ -505,7 +514,7 @@ class _SelfHealing(_Removal):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that replace a dead replica, in the order in which they happen."""
-        place, own, brokers = self.place, self.own_variables, self.world.brokers
+        place, own, brokers = self.place, self.own_variables, self.settings.brokers
         seen = (*own, "control", *brokers)
         yield step(
             f"{place} is short", "find short", seen, own, self.begin_heal, IDLE, makes=REFRESH
@@ -517,7 +526,7 @@ class _SelfHealing(_Removal):
         yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.give_up, busy)
         yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
         for broker, copy in self.copy_variables.items():
-            reads = ("coordinator", copy, broker, "control", *self.world.batch_variables)
+            reads = ("coordinator", copy, broker, "control", *self.settings.batch_variables)
             up = {**self.removal_condition(broker), broker: is_up}
             clear = partial(self.delete_old_copy, broker)
             yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
@@ -537,10 +546,10 @@ class _SelfHealing(_Removal):
                 outcomes.append(done(label, (healing, installed), calls))
         return outcomes
 
-    def copy_to_spare(self, held: Healing, *parts: Hashable) -> Outcomes:
+    def copy_to_spare(self, held: Healing, *variables: Hashable) -> Outcomes:
         """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
-        holders = self._copy_sources(held, parts)
-        copies, _ = halves_by_broker(self.world.brokers, parts)
+        holders = self._copy_sources(held, variables)
+        copies, _ = halves_by_broker(self.settings.brokers, variables)
         if held.holders or not holders:
             return ()
         copied = self.rules.cut(copies[holders[0]] or Log(held.start), held.edge)
@@ -550,9 +559,9 @@ class _SelfHealing(_Removal):
         calls.add_outer("store_copy", segment=self.segment_id, broker=held.spare)
         return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
-    def give_up(self, held: Healing, *parts: Hashable) -> Outcomes:
+    def give_up(self, held: Healing, *variables: Hashable) -> Outcomes:
         """Stop healing if no copy was made yet, and no live source or target is left."""
-        if held.holders or self._copy_sources(held, parts):
+        if held.holders or self._copy_sources(held, variables):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
@@ -576,9 +585,9 @@ class _SelfHealing(_Removal):
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
         return [self.removal_outcome(label, None, broker, copy)]
 
-    def _copy_sources(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
+    def _copy_sources(self, held: Healing, variables: tuple[Hashable, ...]) -> tuple[Broker, ...]:
         """Return the replicas from which the spare broker can now copy the whole segment."""
-        copies, ups = halves_by_broker(self.world.brokers, parts)
+        copies, ups = halves_by_broker(self.settings.brokers, variables)
         return tuple(
             each
             for each in held.replica_set
@@ -597,7 +606,7 @@ class _Retention(_Removal):
 
     def steps(self) -> Iterator[Step]:
         """Yield the steps that remove an expired segment, in the order in which they happen."""
-        place, own, slots = self.place, self.own_variables, self.world.batch_variables
+        place, own, slots = self.place, self.own_variables, self.settings.batch_variables
         listed, busy = (*own, "control", "expired"), self.when_busy(Expiring)
         yield step(
             f"{place} expires",
@@ -644,7 +653,7 @@ class _Retention(_Removal):
         if not isinstance(reply, Ok):
             label = f"the coordinator is refused to remove {self.place}"
             return [done(label, (None, removed, plane.view, expired), calls)]
-        names = zip(self.world.batch_variables, slots, strict=True)
+        names = zip(self.settings.batch_variables, slots, strict=True)
         gone = expired | {name for name, slot in names if self._is_appended_here(slot)}
         left = replace(held, is_listed=False) if held.brokers else None
         label = f"the coordinator removes {self.place}"

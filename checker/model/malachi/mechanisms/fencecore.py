@@ -119,9 +119,9 @@ def _swap_frontend_name(first: int, found: re.Match[str]) -> str:
     return f"f{_swapped_number(first, int(found[1]))}"
 
 
-def _swap_ack_owners(first: int, part: str, value: Hashable) -> Hashable:
+def _swap_ack_owners(first: int, variable: str, value: Hashable) -> Hashable:
     """Return a state variable with two frontends swapped as owners of pending acknowledgements."""
-    if part.startswith("pending") and isinstance(value, tuple):
+    if variable.startswith("pending") and isinstance(value, tuple):
         return tuple(None if owner is None else _swapped_number(first, owner) for owner in value)
     return value
 
@@ -133,16 +133,16 @@ OF_CHANNELS = ("requests", "refusals", "fences", "ends")
 
 
 def _initial_state(size: FenceCoreSize) -> dict[str, Hashable]:
-    parts: dict[str, Hashable] = {"cp": ()}
+    variables: dict[str, Hashable] = {"cp": ()}
     for f in range(size.frontends):
-        parts |= {f"{name} f{f}": value for name, value in OF_FRONTENDS.items()}
+        variables |= {f"{name} f{f}": value for name, value in OF_FRONTENDS.items()}
     for s in range(size.segments):
         nobody = (None,) * (size.frontends * size.batches)
-        parts |= {f"store s{s}": Store(0, is_fenced=False), f"pending s{s}": nobody}
-        parts[f"acked s{s}"] = frozenset()
+        variables |= {f"store s{s}": Store(0, is_fenced=False), f"pending s{s}": nobody}
+        variables[f"acked s{s}"] = frozenset()
     for f, s in size.channels():
-        parts |= {f"{what} f{f} s{s}": 0 for what in OF_CHANNELS}
-    return parts
+        variables |= {f"{what} f{f} s{s}": 0 for what in OF_CHANNELS}
+    return variables
 
 
 def _steps(size: FenceCoreSize) -> Iterator[Step]:
@@ -177,14 +177,20 @@ def _steps(size: FenceCoreSize) -> Iterator[Step]:
         rule, read = partial(seal, f, s, size.has_defect), "ends store cp cached owed next"
         yield step("f{f} seals s{s}", "seal", read, "ends cp view cached owed next", rule)
     for f, s in size.channels():
-        for part, what in (
+        for variable, what in (
             ("requests", f"an append of f{f} to s{s}"),
             ("refusals", f"a refusal of s{s} to f{f}"),
             ("fences", f"a fence of f{f} to s{s}"),
             ("ends", f"the end of s{s} for f{f}"),
         ):
             yield _step(
-                f, s, f"{what} is lost", f"lose {part}", part, part, partial(lose_message, what)
+                f,
+                s,
+                f"{what} is lost",
+                f"lose {variable}",
+                variable,
+                variable,
+                partial(lose_message, what),
             )
     for s in range(size.segments):
         name, rule = "an acknowledgement of s{s} is lost", partial(lose_acknowledgement, s)
@@ -200,13 +206,13 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
     def full_names(names: str) -> tuple[str, ...]:
         return tuple(map(full_name, names.split()))
 
-    def full_name(part: str) -> str:
+    def full_name(variable: str) -> str:
         """Return a state variable's name with its frontend or segment, such as `next f0`."""
-        if part == "cp":
-            return part
-        if part in OF_CHANNELS:
-            return f"{part} f{f} s{s}"
-        return f"{part} f{f}" if part in OF_FRONTENDS else f"{part} s{s}"
+        if variable == "cp":
+            return variable
+        if variable in OF_CHANNELS:
+            return f"{variable} f{f} s{s}"
+        return f"{variable} f{f}" if variable in OF_FRONTENDS else f"{variable} s{s}"
 
     first = reads.partition(" ")[0]
     guard = Guard(full_names(first), bool) if first in OF_CHANNELS else None  # it takes a message

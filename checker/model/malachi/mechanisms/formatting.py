@@ -11,6 +11,7 @@ from malachi_model.checker.model.malachi.mechanisms.orders import describe, segm
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     RANGE,
     Answered,
+    CommandResult,
     Consumer,
     Copies,
     Expiring,
@@ -28,7 +29,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Reshaping,
     Scrubbing,
     Sent,
-    Told,
     Troubles,
     listed_ranges,
     segment_label,
@@ -53,8 +53,8 @@ Words = Iterator[tuple[str, Hashable]]
 def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
     """Return a function that formats a whole state by applying `words` to each variable."""
 
-    def format_state(parts: Parts) -> Parts:
-        return {key: said for name, value in parts.items() for key, said in words(name, value)}
+    def format_state(variables: Parts) -> Parts:
+        return {key: said for name, value in variables.items() for key, said in words(name, value)}
 
     return format_state
 
@@ -193,7 +193,7 @@ def _describe_calls(name: str, value: Hashable) -> Words:
             yield f"{name} plane lists", format_view(value)
         case Reads(left, begun):
             yield name, _join_or(map(_format_read, begun), f"none under way, {left} left", "; ")
-        case Told(_, reply):
+        case CommandResult(_, reply):
             yield name, reply.name if isinstance(reply, Refusal) else "done"
         case None | False:
             yield name, "nothing" if name == "late" else "not done"
@@ -256,14 +256,14 @@ def _describe_view(name: str, view: View) -> Words:
     yield f"{name} lists", Map((*said, *marks, *positions))
 
 
-def format_one_range(parts: Parts) -> Parts:
+def format_one_range(variables: Parts) -> Parts:
     """Format the state of a model with one range, for a trace.
 
     Components that only record a frontend's restart or a segment's expiry come last.
     """
     kinds = (Orphan, Expired, frozenset)
-    left = {name: value for name, value in parts.items() if isinstance(value, kinds)}
-    usual = {name: value for name, value in parts.items() if name not in left}
+    left = {name: value for name, value in variables.items() if isinstance(value, kinds)}
+    usual = {name: value for name, value in variables.items() if name not in left}
     of_usual = _state_formatter(_describe_one_range)(usual)
     return {**of_usual, **_state_formatter(_describe_one_range)(left)}
 

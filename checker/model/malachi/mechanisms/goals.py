@@ -18,11 +18,12 @@ from malachi_model.checker.model.malachi.invariants.projection import (
 from malachi_model.checker.model.malachi.mechanisms.losing import is_orphan
 from malachi_model.checker.model.malachi.mechanisms.orders import Heal, Open
 from malachi_model.checker.model.malachi.mechanisms.rule_variants import PAST
-from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     RANGE,
     TOPIC,
     Answered,
+    CommandResult,
     Consumer,
     Copies,
     Fence,
@@ -33,7 +34,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Reading,
     Reads,
     Reshaping,
-    Told,
     acked_in,
     listed_ranges,
     segment_of,
@@ -65,7 +65,7 @@ SEVERAL: Mapping[str, str] = {
 """For each kind of state variable that can occur several times, a regex for their names."""
 Fronts = tuple[Frontend, ...]
 Slots = tuple[Hashable, ...]
-When = Callable[[World], object]
+When = Callable[[ScopeSettings], object]
 """A predicate on a scope's settings: whether a goal must be reached in that scope."""
 Reached = Callable[..., bool]
 
@@ -97,7 +97,7 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
     return register
 
 
-def scope_kind(world: World) -> str:
+def scope_kind(settings: ScopeSettings) -> str:
     """Return the name of a scope's kind, which decides the coverage goals that it must reach.
 
     The kinds are `reshaped` (ranges split or merge), `copied` (each broker is modelled), `consumed`
@@ -105,23 +105,23 @@ def scope_kind(world: World) -> str:
     and `shared` for all others.
     """
     kinds = {
-        "reshaped": world.is_reshaped,
-        "copied": world.has_brokers,
-        "consumed": world.has_consumer,
-        "called": world.is_calls_only,
-        "scripted": world.script is not None,
+        "reshaped": settings.is_reshaped,
+        "copied": settings.has_brokers,
+        "consumed": settings.has_consumer,
+        "called": settings.is_calls_only,
+        "scripted": settings.script is not None,
     }
     return next((kind for kind, applies in kinds.items() if applies), "shared")
 
 
-def goals_for(world: World, initial: Parts) -> tuple[Goal, ...]:
+def goals_for(settings: ScopeSettings, initial: Parts) -> tuple[Goal, ...]:
     """Return the coverage goals (states to reach) that apply to a scope with these settings."""
-    kind = scope_kind(world)
-    rows = [row for row in GOALS if kind in row.when and row.when[kind](world)]
-    return tuple(_make_goal(row, world, initial) for row in rows)
+    kind = scope_kind(settings)
+    rows = [row for row in GOALS if kind in row.when and row.when[kind](settings)]
+    return tuple(_make_goal(row, settings, initial) for row in rows)
 
 
-def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
+def _make_goal(row: GoalEntry, settings: ScopeSettings, initial: Parts) -> Goal:
     """Return the `Goal` for an entry, bound to the state variables of one scope."""
     groups = [_variables_of_kind(kind, initial) for kind in row.kinds]
     names = tuple(name for group in groups for name in group)
@@ -132,7 +132,7 @@ def _make_goal(row: GoalEntry, world: World, initial: Parts) -> Goal:
     ]
 
     def is_reached(*values: Hashable) -> bool:
-        return row.reached(*[world if place is None else values[place] for place in places])
+        return row.reached(*[settings if place is None else values[place] for place in places])
 
     return Goal(row.name, names, is_reached)
 
@@ -145,7 +145,7 @@ def _variables_of_kind(kind: str, initial: Parts) -> tuple[str, ...]:
     return tuple(each[1] for each in found if each is not None)
 
 
-def in_every_scope(_: World) -> bool:
+def in_every_scope(_: ScopeSettings) -> bool:
     """Return True: the goal applies whatever the scope's settings are."""
     return True
 
@@ -157,9 +157,9 @@ def every_batch_is_acknowledged(slots: tuple[Hashable, ...]) -> bool:
 
 
 @goal("world", "control", shared=in_every_scope)
-def every_segment_is_opened(world: World, view: View) -> bool:
+def every_segment_is_opened(settings: ScopeSettings, view: View) -> bool:
     """Return whether the control plane lists as many segments as the scope allows."""
-    return len(topic_listing(view)) == world.segments
+    return len(topic_listing(view)) == settings.segments
 
 
 @goal("control", "frontends", shared=in_every_scope)
@@ -174,13 +174,13 @@ def a_cached_head_is_sealed(view: View, fronts: Fronts) -> bool:
     )
 
 
-@goal("batches", shared=lambda world: world.roll_at)
+@goal("batches", shared=lambda settings: settings.roll_at)
 def a_batch_waits_behind_its_own_fence(slots: Slots) -> bool:
     """[PRD-29] Return whether a frontend holds a batch that was refused due to its own fence."""
     return any(isinstance(slot, Held) for slot in slots)
 
 
-@goal("frontends", "fences", shared=lambda world: world.roll_at)
+@goal("frontends", "fences", shared=lambda settings: settings.roll_at)
 def an_answer_comes_to_a_cleared_roll(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
     """[ROL-25] Return whether a fence's answer is in transit for a roll that is no longer pending.
 
@@ -192,7 +192,7 @@ def an_answer_comes_to_a_cleared_roll(fronts: Fronts, fences: tuple[Fence | None
     )
 
 
-@goal("readers", shared=lambda world: world.roll_at and world.readers)
+@goal("readers", shared=lambda settings: settings.roll_at and settings.readers)
 def another_frontends_successor_is_adopted(fronts: Fronts) -> bool:
     """[PRD-9] Return whether a frontend writes to a later segment that another frontend opened."""
     return any(
@@ -206,7 +206,9 @@ def another_frontends_successor_is_adopted(fronts: Fronts) -> bool:
     )
 
 
-@goal("control", "frontends", shared=lambda world: world.roll_at and world.segments > CROWD)
+@goal(
+    "control", "frontends", shared=lambda settings: settings.roll_at and settings.segments > CROWD
+)
 def a_cached_head_is_two_behind(view: View, fronts: Fronts) -> bool:
     """[ROL-7] Return whether a frontend's cached head is at least two segments out of date."""
     newest = max((segment_id.seq for segment_id, _ in topic_listing(view)), default=0)
@@ -216,7 +218,9 @@ def a_cached_head_is_two_behind(view: View, fronts: Fronts) -> bool:
 
 @goal(
     "frontends",
-    shared=lambda world: world.roll_at and min(world.segments, len(world.frontends)) > CROWD,
+    shared=lambda settings: (
+        settings.roll_at and min(settings.segments, len(settings.frontends)) > CROWD
+    ),
 )
 def three_heads_are_cached(fronts: Fronts) -> bool:
     """[RNG-2] Return whether three frontends each cache a different head segment of one range."""
@@ -227,7 +231,9 @@ def three_heads_are_cached(fronts: Fronts) -> bool:
 @goal(
     "control",
     "readers",
-    shared=lambda world: world.roll_at and world.readers and world.may(FaultKind.FAILOVER),
+    shared=lambda settings: (
+        settings.roll_at and settings.readers and settings.may(FaultKind.FAILOVER)
+    ),
 )
 def a_conflict_converges(view: View, fronts: Fronts) -> bool:
     """[ROL-8] Return whether a frontend sent a seal whose length differs from the recorded one.
@@ -253,13 +259,13 @@ def count_stale_rolls(fronts: Fronts) -> int:
     return sum(bool(head and roll and roll.segment_id != head.id) for head, roll in pairs)
 
 
-@goal("frontends", shared=lambda world: len(world.sweepers) > 1)
+@goal("frontends", shared=lambda settings: len(settings.sweepers) > 1)
 def a_roll_is_owed_behind_a_stale_head(fronts: Fronts) -> bool:
     """[ROL-30] Return whether a frontend has a pending roll for a segment other than its head."""
     return count_stale_rolls(fronts) > 0
 
 
-@goal("frontends", shared=lambda world: len(world.sweepers) > CROWD)
+@goal("frontends", shared=lambda settings: len(settings.sweepers) > CROWD)
 def two_rolls_are_owed_behind_stale_heads(fronts: Fronts) -> bool:
     """[ROL-30] Return whether two frontends must each roll a segment that is not their cached head.
 
@@ -278,7 +284,7 @@ def count_lost_fences(fronts: Fronts, fences: tuple[Fence | None, ...]) -> int:
     )
 
 
-@goal("frontends", "fences", shared=lambda world: world.may(FaultKind.LOSS))
+@goal("frontends", "fences", shared=lambda settings: settings.may(FaultKind.LOSS))
 def a_lost_fence_is_owed_again(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
     """[ROL-17] Return whether a frontend must resend a fence that was lost."""
     return count_lost_fences(fronts, fences) > 0
@@ -287,14 +293,16 @@ def a_lost_fence_is_owed_again(fronts: Fronts, fences: tuple[Fence | None, ...])
 @goal(
     "frontends",
     "fences",
-    shared=lambda world: world.may(FaultKind.LOSS) and world.faults > 1 and world.roll_at,
+    shared=lambda settings: (
+        settings.may(FaultKind.LOSS) and settings.faults > 1 and settings.roll_at
+    ),
 )
 def two_lost_fences_are_owed_again(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
     """[ROL-17] Return whether two frontends at once must resend a fence that was lost."""
     return count_lost_fences(fronts, fences) > 1
 
 
-@goal("control", "s0", shared=lambda world: world.may(FaultKind.FAILOVER))
+@goal("control", "s0", shared=lambda settings: settings.may(FaultKind.FAILOVER))
 def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
     """[ROL-32] Return whether the first segment's primary holds records past its sealed end.
 
@@ -305,7 +313,7 @@ def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
     return copies is not None and length is not None and len(copies.primary.records) > length
 
 
-@goal("control", "frontends", shared=lambda world: world.may(FaultKind.SILENCE))
+@goal("control", "frontends", shared=lambda settings: settings.may(FaultKind.SILENCE))
 def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
     """[RNG-40] Return whether the range's active segment is in no frontend's view."""
     head = active_segment(metadata_of(view, TOPIC), RANGE)
@@ -316,8 +324,8 @@ def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
 
 @goal(
     "reads",
-    shared=lambda world: len(world.readers) > 1 and world.roll_at,
-    called=lambda world: len(world.readers) > 1,
+    shared=lambda settings: len(settings.readers) > 1 and settings.roll_at,
+    called=lambda settings: len(settings.readers) > 1,
 )
 def two_frontends_read_at_once(reads: tuple[Reading | Reads, ...]) -> bool:
     """[RFR-4] Return whether at least two frontends have a control plane read under way."""
@@ -327,7 +335,7 @@ def two_frontends_read_at_once(reads: tuple[Reading | Reads, ...]) -> bool:
     return sum(under_way) > 1
 
 
-@goal("batches", shared=lambda world: min(map(len, world.batches)) > 1)
+@goal("batches", shared=lambda settings: min(map(len, settings.batches)) > 1)
 def two_batches_of_each_fill_two_segments(slots: Slots) -> bool:
     """[PRD-23] Return whether all batches are acknowledged, evenly split between two segments."""
     places = [slot.segment_id for slot in slots if isinstance(slot, Acknowledged)]
@@ -335,37 +343,37 @@ def two_batches_of_each_fill_two_segments(slots: Slots) -> bool:
     return len(places) == len(slots) and len(counts) == CROWD and len({*counts}) == 1
 
 
-@goal("s2", shared=lambda world: world.segments > CROWD and not world.roll_at)
+@goal("s2", shared=lambda settings: settings.segments > CROWD and not settings.roll_at)
 def a_third_segment_takes_a_batch(copies: Copies | None) -> bool:
     """[ROL-7] Return whether the third segment's primary holds a batch; `copies` are its logs."""
     return copies is not None and bool(copies.primary.records)
 
 
-@goal("restarted", shared=lambda world: world.restarts and world.may(FaultKind.MUTENESS))
+@goal("restarted", shared=lambda settings: settings.restarts and settings.may(FaultKind.MUTENESS))
 def a_range_is_unrecovered(fronts: Fronts) -> bool:
     """[RFR-22] Return whether a frontend lacks the range's end, as the primary did not answer."""
     return any(RANGE in front.unrecovered for front in fronts)
 
 
-@goal("restarted", shared=lambda world: world.restarts and world.may(FaultKind.MUTENESS))
+@goal("restarted", shared=lambda settings: settings.restarts and settings.may(FaultKind.MUTENESS))
 def an_unrecovered_range_is_written(fronts: Fronts) -> bool:
     """[RFR-26] Return whether a frontend caches a head of a range whose end it does not know."""
     return any(RANGE in front.unrecovered and RANGE in front.heads for front in fronts)
 
 
-@goal("batches", shared=lambda world: world.restarts)
+@goal("batches", shared=lambda settings: settings.restarts)
 def a_batch_outlives_its_frontend(slots: Slots) -> bool:
     """[RFR-28] Return whether a batch is still under way after its frontend has restarted."""
     return any(map(is_orphan, slots))
 
 
-@goal("batches", shared=lambda world: world.retainer)
+@goal("batches", shared=lambda settings: settings.retainer)
 def an_acknowledged_batch_expires(slots: Slots) -> bool:
     """[HEA-20] Return whether retention has removed an acknowledged batch."""
     return any(isinstance(slot, Expired) for slot in slots)
 
 
-@goal("control", "gone", shared=lambda world: world.retainer)
+@goal("control", "gone", shared=lambda settings: settings.retainer)
 def a_head_follows_what_expired(view: View, gone: frozenset[SegmentId]) -> bool:
     """[RNG-16] Return whether a segment is open after another segment has expired."""
     return bool(gone) and any(
@@ -402,7 +410,7 @@ def a_head_of_a_retired_range_is_cached(view: View, fronts: Fronts) -> bool:
     return any(each in front.heads for each in retired for front in fronts)
 
 
-@goal("control", reshaped=lambda world: len(world.readers) == len(world.frontends))
+@goal("control", reshaped=lambda settings: len(settings.readers) == len(settings.frontends))
 def every_child_is_written_to(view: View) -> bool:
     """[PRD-3] Return whether there are active child ranges, and each of them has a segment."""
     blocks = dict(listed_ranges(view))
@@ -411,15 +419,15 @@ def every_child_is_written_to(view: View) -> bool:
     return bool(active) and all(listing_in(view, each) for each in active)
 
 
-def has_over_two_batches(world: World) -> bool:
+def has_over_two_batches(settings: ScopeSettings) -> bool:
     """Return whether a scope has more than two batches in total."""
-    return sum(map(len, world.batches)) > CROWD
+    return sum(map(len, settings.batches)) > CROWD
 
 
 @goal(
     "control",
-    reshaped=lambda world: (
-        len(world.readers) == len(world.frontends) and has_over_two_batches(world)
+    reshaped=lambda settings: (
+        len(settings.readers) == len(settings.frontends) and has_over_two_batches(settings)
     ),
 )
 def a_family_is_written_to(view: View) -> bool:
@@ -436,19 +444,19 @@ def a_family_is_written_to(view: View) -> bool:
     )
 
 
-@goal("control", reshaped=lambda world: world.segments > 1 and has_over_two_batches(world))
+@goal("control", reshaped=lambda settings: settings.segments > 1 and has_over_two_batches(settings))
 def a_range_goes_on_behind_a_seal(view: View) -> bool:
     """[RNG-15] Return whether a range has a second segment, as after a failed split or merge."""
     return any(len(listing_in(view, each)) > 1 for each, _ in listed_ranges(view))
 
 
-@goal("works", reshaped=lambda world: world.tries > 1)
+@goal("works", reshaped=lambda settings: settings.tries > 1)
 def a_reshape_is_done_at_the_last_try(works: tuple[Reshaping, ...]) -> bool:
     """[RNG-15] Return whether a split or a merge has succeeded, and no try is left."""
     return any(work.is_done and not work.left for work in works)
 
 
-@goal("control", "logs", "works", reshaped=lambda world: world.faults)
+@goal("control", "logs", "works", reshaped=lambda settings: settings.faults)
 def a_fence_is_orphaned(view: View, logs: Logs, works: tuple[Reshaping, ...]) -> bool:
     """[ROL-39] Return whether a head segment is fenced while nobody is recording its seal."""
     return not any(work.is_under_way for work in works) and any(
@@ -457,13 +465,13 @@ def a_fence_is_orphaned(view: View, logs: Logs, works: tuple[Reshaping, ...]) ->
     )
 
 
-@goal("faults", "batches", copied=lambda world: world.faults)
+@goal("faults", "batches", copied=lambda settings: settings.faults)
 def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
     """Return whether every batch is acknowledged although the whole fault budget was used."""
     return not faults and every_batch_is_acknowledged(slots)
 
 
-@goal("control", copied=lambda world: world.has_duty(Duty.FAILOVER))
+@goal("control", copied=lambda settings: settings.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
     """[HEA-11] Return whether some segment is sealed and some segment has a new primary."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
@@ -475,7 +483,9 @@ def a_failover_moves_the_head(view: View) -> bool:
 @goal(
     "coordinator",
     "control",
-    copied=lambda world: world.has_duty(Duty.FAILOVER) and (world.roll_at or world.sweepers),
+    copied=lambda settings: (
+        settings.has_duty(Duty.FAILOVER) and (settings.roll_at or settings.sweepers)
+    ),
 )
 def a_pass_is_behind(held: Pass, view: View) -> bool:
     """Return whether the segment that the coordinator is working on is already sealed."""
@@ -496,14 +506,14 @@ def offsets_past_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[in
 @goal(
     "control",
     "first copies",
-    copied=lambda world: world.has_duty(Duty.FAILOVER) and world.may(FaultKind.MISS),
+    copied=lambda settings: settings.has_duty(Duty.FAILOVER) and settings.may(FaultKind.MISS),
 )
 def copies_differ_below_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-10] Return whether some copy of a sealed segment ends before the sealed end."""
     return any(more < 0 for more in offsets_past_edge(view, copies))
 
 
-@goal("control", "first copies", copied=lambda world: world.has_duty(Duty.OVERRUNS))
+@goal("control", "first copies", copied=lambda settings: settings.has_duty(Duty.OVERRUNS))
 def a_copy_reaches_above_the_edge(view: View, copies: tuple[Log | None, ...]) -> bool:
     """[HEA-18] Return whether some copy of a sealed segment extends past the sealed end."""
     return any(more > 0 for more in offsets_past_edge(view, copies))
@@ -515,33 +525,37 @@ def pending_page(consumer: Consumer) -> Page:
     return answer if isinstance(answer, Page) else Page((), Cursor(0, Offset(0)), ())
 
 
-def page_fits_two(world: World) -> bool:
+def page_fits_two(settings: ScopeSettings) -> bool:
     """Return whether the scope's page size allows two records in a consumer's page."""
-    return max(world.budgets) > 1
+    return max(settings.budgets) > 1
 
 
 @goal(
     "c1",
-    consumed=lambda world: page_fits_two(world) and len(world.before.keys + world.future.keys) > 1,
+    consumed=lambda settings: (
+        page_fits_two(settings) and len(settings.before.keys + settings.future.keys) > 1
+    ),
 )
 def a_page_holds_two_records(consumer: Consumer) -> bool:
     """[RDG-17] Return whether the consumer's page holds more than one record."""
     return len(pending_page(consumer).records) > 1
 
 
-@goal("c1", consumed=lambda world: world.future.expiries)
+@goal("c1", consumed=lambda settings: settings.future.expiries)
 def a_page_lists_a_skip(consumer: Consumer) -> bool:
     """[RDG-20] Return whether the consumer's page reports a skip over expired records."""
     return bool(pending_page(consumer).skips)
 
 
-@goal("c1", consumed=lambda world: world.future.expiries > 1 and page_fits_two(world))
+@goal("c1", consumed=lambda settings: settings.future.expiries > 1 and page_fits_two(settings))
 def a_page_lists_two_skips(consumer: Consumer) -> bool:
     """[RDG-20] Return whether the consumer's page reports two skips, in one range or in two."""
     return len(pending_page(consumer).skips) > 1
 
 
-@goal("control", "past", consumed=lambda world: world.future.expiries and world.future.shapes)
+@goal(
+    "control", "past", consumed=lambda settings: settings.future.expiries and settings.future.shapes
+)
 def a_range_has_expired_whole(view: View, past: Past) -> bool:
     """[RDG-22] Return whether a split or merged range once held records, and lists no segment."""
     return any(
@@ -552,10 +566,10 @@ def a_range_has_expired_whole(view: View, past: Past) -> bool:
 
 @goal(
     "c1",
-    consumed=lambda world: (
-        page_fits_two(world)
-        and world.future.shapes
-        and len(world.future.keys) > len({*world.future.keys})
+    consumed=lambda settings: (
+        page_fits_two(settings)
+        and settings.future.shapes
+        and len(settings.future.keys) > len({*settings.future.keys})
     ),
 )
 def a_page_reads_across_two_ranges(consumer: Consumer) -> bool:
@@ -567,90 +581,92 @@ def a_page_reads_across_two_ranges(consumer: Consumer) -> bool:
     return page.cursor.source > started and page.cursor.offset > 0
 
 
-@goal("f1", "c1", consumed=lambda world: any(len(each) > 1 for each in world.future.shapes))
+@goal("f1", "c1", consumed=lambda settings: any(len(each) > 1 for each in settings.future.shapes))
 def a_merged_range_is_read(front: Frontend, consumer: Consumer) -> bool:
     """[RDG-12] Return whether a range with two parents has served a page with records."""
     block = dict(listed_ranges(front.view)).get(consumer.range_id)
     return block is not None and len(block.parents) > 1 and bool(pending_page(consumer).records)
 
 
-@goal("control", consumed=lambda world: world.future.spares)
+@goal("control", consumed=lambda settings: settings.future.spares)
 def an_empty_segment_is_sealed(view: View) -> bool:
     """[RDG-5] Return whether a segment was sealed with no record in it."""
     return any(segment.length == 0 for _, segment in topic_listing(view))
 
 
-@goal("c1", consumed=lambda world: world.troubles.failures)
+@goal("c1", consumed=lambda settings: settings.troubles.failures)
 def a_page_fails(consumer: Consumer) -> bool:
     """[RDG-8] Return whether the consumer's request for a page was answered with an error."""
     return consumer.asked is not None and isinstance(consumer.asked.answer, Refusal)
 
 
-@goal("f1", name="a_range_is_unrecovered", consumed=lambda world: world.troubles.mutes)
+@goal("f1", name="a_range_is_unrecovered", consumed=lambda settings: settings.troubles.mutes)
 def an_end_is_not_known(front: Frontend) -> bool:
     """[RFR-22] Return whether the frontend lacks a range's end, as its primary did not answer."""
     return bool(front.unrecovered)
 
 
-@goal("c1", consumed=lambda world: world.troubles.crashes)
+@goal("c1", consumed=lambda settings: settings.troubles.crashes)
 def a_commit_is_kept(consumer: Consumer) -> bool:
     """[RNG-26] Return whether a commit of the consumer has been confirmed."""
     return isinstance(consumer.promised, Cursor)
 
 
-@goal("batches", called=lambda world: any(world.orders))
-def every_order_is_done(slots: tuple[Told | None, ...]) -> bool:
+@goal("batches", called=lambda settings: any(settings.orders))
+def every_order_is_done(slots: tuple[CommandResult | None, ...]) -> bool:
     """Return whether the frontends have made every call that the scope prescribes (`orders`)."""
     return None not in slots
 
 
-@goal("readers", "reads", called=lambda world: world.readers)
+@goal("readers", "reads", called=lambda settings: settings.readers)
 def a_view_shows_less_than_was_read(fronts: Fronts, reads: tuple[Reads, ...]) -> bool:
     """[RFR-1] Return whether a pending control plane read differs from its frontend's view."""
     pairs = zip(fronts, reads, strict=True)
     return any(begun.view != front.view for front, each in pairs for begun in each.begun)
 
 
-@goal("control", "reads", called=lambda world: world.readers)
+@goal("control", "reads", called=lambda settings: settings.readers)
 def a_read_is_older_than_the_control_plane(view: View, reads: tuple[Reads, ...]) -> bool:
     """[RFR-3] Return whether a pending read of all vnodes differs from the control plane now."""
     return any(begun.view != view and not begun.unread for each in reads for begun in each.begun)
 
 
-@goal("reads", called=lambda world: any(world.orders) and world.readers)
+@goal("reads", called=lambda settings: any(settings.orders) and settings.readers)
 def a_command_overtakes_a_read(reads: tuple[Reads, ...]) -> bool:
     """[RFR-8] Return whether a frontend's own command succeeded while its read was under way."""
     return any(begun.since for each in reads for begun in each.begun)
 
 
-@goal("world", "reads", called=lambda world: any(world.orders) and max(world.refreshes) > 1)
-def a_command_overtakes_a_later_read(world: World, reads: tuple[Reads, ...]) -> bool:
+@goal(
+    "world", "reads", called=lambda settings: any(settings.orders) and max(settings.refreshes) > 1
+)
+def a_command_overtakes_a_later_read(settings: ScopeSettings, reads: tuple[Reads, ...]) -> bool:
     """[RFR-8] Return whether a frontend's command succeeded during its second or a later read."""
-    first = (left - 1 for left in world.refreshes if left)
+    first = (left - 1 for left in settings.refreshes if left)
     return any(
         each.left < most and any(begun.since for begun in each.begun)
         for each, most in zip(reads, first, strict=True)
     )
 
 
-@goal("reads", called=lambda world: world.may(FaultKind.UNREAD))
+@goal("reads", called=lambda settings: settings.may(FaultKind.UNREAD))
 def a_vnode_is_unread(reads: tuple[Reads, ...]) -> bool:
     """[RFR-2] Return whether a pending control plane read got no answer from some vnode."""
     return any(begun.unread for each in reads for begun in each.begun)
 
 
-@goal("reads", called=lambda world: world.may(FaultKind.UNREAD) and world.faults > 1)
+@goal("reads", called=lambda settings: settings.may(FaultKind.UNREAD) and settings.faults > 1)
 def two_vnodes_are_unread(reads: tuple[Reads, ...]) -> bool:
     """[RFR-2] Return whether two concurrent control plane reads each lack a vnode's answer."""
     return sum(bool(begun.unread) for each in reads for begun in each.begun) > 1
 
 
-def can_lose_answers(world: World) -> bool:
+def can_lose_answers(settings: ScopeSettings) -> bool:
     """Return whether a scope has refreshes, and can lose the answer to a successful command."""
-    return world.may(FaultKind.UNANSWERED) and bool(world.readers)
+    return settings.may(FaultKind.UNANSWERED) and bool(settings.readers)
 
 
-def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
+def count_unknown_successes(view: View, slots: tuple[CommandResult | None, ...]) -> int:
     """Return how many commands were applied although their callers never learned the outcome."""
     listed = whole(catalog_of(view))
     heard = (each for slot in slots if slot is not None for each in slot.heard)
@@ -661,18 +677,20 @@ def count_unknown_successes(view: View, slots: tuple[Told | None, ...]) -> int:
 
 
 @goal("control", "batches", called=can_lose_answers)
-def nobody_knows_what_was_done(view: View, slots: tuple[Told | None, ...]) -> bool:
+def nobody_knows_what_was_done(view: View, slots: tuple[CommandResult | None, ...]) -> bool:
     """[RNG-40] Return whether a command was applied although its caller was told that it failed."""
     return count_unknown_successes(view, slots) > 0
 
 
-@goal("control", "batches", called=lambda world: can_lose_answers(world) and world.faults > 1)
-def nobody_knows_of_two_commands(view: View, slots: tuple[Told | None, ...]) -> bool:
+@goal(
+    "control", "batches", called=lambda settings: can_lose_answers(settings) and settings.faults > 1
+)
+def nobody_knows_of_two_commands(view: View, slots: tuple[CommandResult | None, ...]) -> bool:
     """[RNG-40] Return whether two commands were applied although their callers saw failures."""
     return count_unknown_successes(view, slots) > 1
 
 
-@goal("late", called=lambda world: world.may(FaultKind.LATENESS))
+@goal("late", called=lambda settings: settings.may(FaultKind.LATENESS))
 def a_command_is_late(late: Hashable) -> bool:
     """Return whether a command is still on its way after its caller gave up on it."""
     return late is not None
@@ -680,8 +698,10 @@ def a_command_is_late(late: Hashable) -> bool:
 
 @goal(
     "batches",
-    called=lambda world: any(isinstance(order, Open | Heal) for order in world.calls.values()),
+    called=lambda settings: any(
+        isinstance(order, Open | Heal) for order in settings.calls.values()
+    ),
 )
-def a_call_is_refused(slots: tuple[Told | None, ...]) -> bool:
+def a_call_is_refused(slots: tuple[CommandResult | None, ...]) -> bool:
     """Return whether some call has been refused."""
     return any(slot is not None and isinstance(slot.reply, Refusal) for slot in slots)

@@ -9,7 +9,7 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Rules
 from malachi_model.checker.model.malachi.mechanisms.producing import segment_bound_tests
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     Fence,
     Reader,
@@ -23,37 +23,37 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import SegmentId
 
 
-def scope_limits(world: World, rules: Rules) -> Iterator[Limit]:
+def scope_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
     """Yield a `Limit` for each bound of a scope, to detect the states that reach the bound."""
-    if world.has_consumer:
-        yield from _reader_limits(world)
-    elif world.is_calls_only:
-        yield from _call_limits(world)
+    if settings.has_consumer:
+        yield from _reader_limits(settings)
+    elif settings.is_calls_only:
+        yield from _call_limits(settings)
     else:
-        yield from _frontend_limits(world, rules)
+        yield from _frontend_limits(settings, rules)
 
 
-def _frontend_limits(world: World, rules: Rules) -> Iterator[Limit]:
-    for name in world.frontends:
-        slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
+def _frontend_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
+    for name in settings.frontends:
+        slots = tuple(slot for slot in settings.batch_variables if slot.startswith(f"{name}."))
         yield Limit("batches", slots, all_are_started)
-    yield from (Limit("segments", *each) for each in segment_bound_tests(world, rules))
-    refreshes = () if world.has_brokers else world.refreshes  # else they refresh with a pass
-    for name, reads in zip(world.frontends, refreshes, strict=False):
+    yield from (Limit("segments", *each) for each in segment_bound_tests(settings, rules))
+    refreshes = () if settings.has_brokers else settings.refreshes  # else they refresh with a pass
+    for name, reads in zip(settings.frontends, refreshes, strict=False):
         yield Limit("refreshes", (f"{name}.read",) if reads else (), no_read_is_left)
-    for name, _ in world.reshapers:
+    for name, _ in settings.reshapers:
         yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
-    for name in () if world.is_reshaped else world.frontends:
-        for seq in range(world.segments):
+    for name in () if settings.is_reshaped else settings.frontends:
+        for seq in range(settings.segments):
             predicate = resend_predicate(rules, segment_of(seq))
             yield Limit("fences", (name, f"{name}/s{seq}"), predicate)
-    if world.faults:
+    if settings.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
-    for name in sorted(world.restarts):
+    for name in sorted(settings.restarts):
         yield Limit("memory", (f"{name}.restarts",), nothing_is_left)
-    if world.retainer is not None:
+    if settings.retainer is not None:
         yield Limit("expiry", ("expiries",), nothing_is_left)
-    if world.reads:
+    if settings.reads:
         yield Limit("reads", ("consumer",), no_page_is_left)
 
 
@@ -79,26 +79,26 @@ TROUBLES: Mapping[str, str] = {
 """The bounds of a scope with a consumer, each with the `Troubles` field that holds its budget."""
 
 
-def _reader_limits(world: World) -> Iterator[Limit]:
+def _reader_limits(settings: ScopeSettings) -> Iterator[Limit]:
     """Yield a `Limit` for each nonzero budget of a consumer's scope, hit when it is used up."""
-    budgets = (("left", world.future, FUTURE), ("troubles", world.troubles, TROUBLES))
-    for part, held, fields in budgets:
+    budgets = (("left", settings.future, FUTURE), ("troubles", settings.troubles, TROUBLES))
+    for variable, held, fields in budgets:
         for bound, name in fields.items():
             if getattr(held, name):
-                yield Limit(bound, (part,), used_up_predicate(name))
+                yield Limit(bound, (variable,), used_up_predicate(name))
 
 
-def _call_limits(world: World) -> Iterator[Limit]:
-    for name in world.frontends:
-        slots = tuple(slot for slot in world.calls if slot.startswith(f"{name}."))
+def _call_limits(settings: ScopeSettings) -> Iterator[Limit]:
+    for name in settings.frontends:
+        slots = tuple(slot for slot in settings.calls if slot.startswith(f"{name}."))
         yield Limit("orders", slots, all_are_started)
-    done = tuple(f"o.{number}" for number, _ in enumerate(world.operator, 1))
+    done = tuple(f"o.{number}" for number, _ in enumerate(settings.operator, 1))
     yield Limit("others", done, lambda *others: all(others))
-    for name, reads in zip(world.frontends, world.refreshes, strict=True):
+    for name, reads in zip(settings.frontends, settings.refreshes, strict=True):
         yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_overlapping_read_is_left)
-    for name in world.readers:
-        yield Limit("reads under way", (f"{name}.reads",), read_bound_predicate(world.at_once))
-    if world.faults:
+    for name in settings.readers:
+        yield Limit("reads under way", (f"{name}.reads",), read_bound_predicate(settings.at_once))
+    if settings.faults:
         yield Limit("faults", ("faults",), nothing_is_left)
 
 

@@ -10,7 +10,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     is_oldest_sealed,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
     done,
@@ -46,11 +46,11 @@ is_orphan = is_a(Orphan)
 """A step condition: a batch is still in transit, but its frontend has restarted."""
 
 
-def restart_steps(world: World, rules: Rules) -> Iterator[Step]:
+def restart_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps that restart a frontend, and that deliver its earlier batches afterwards."""
-    for name in sorted(world.restarts):
-        slots = tuple(slot for slot in world.batch_variables if slot.startswith(f"{name}."))
-        fences = tuple(f"{name}/{place}" for place in world.places)
+    for name in sorted(settings.restarts):
+        slots = tuple(slot for slot in settings.batch_variables if slot.startswith(f"{name}."))
+        fences = tuple(f"{name}/{place}" for place in settings.places)
         left = f"{name}.restarts"
         own = (name, f"{name}.read", left, *slots, *fences)
         restart = _Restart(rules, name, len(slots))
@@ -58,22 +58,31 @@ def restart_steps(world: World, rules: Rules) -> Iterator[Step]:
         reads = (*own, "control")
         yield step(title, "restart", reads, own, restart, {left: has_budget}, makes=["restart"])
         for slot in slots:
-            for place in log_slots(world):
-                lands, parts = f"{slot} lands at {place.part}", (slot, place.part)
+            for place in log_slots(settings):
+                lands, variables = f"{slot} lands at {place.variable}", (slot, place.variable)
                 land = _OrphanArrival(rules, slot, place)
-                yield step(lands, "land", parts, parts, land, {slot: is_orphan}, makes=APPEND)
+                yield step(
+                    lands, "land", variables, variables, land, {slot: is_orphan}, makes=APPEND
+                )
 
 
-def expiry_steps(world: World, rules: Rules) -> Iterator[Step]:
+def expiry_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the retention steps: each removes the oldest sealed segment, and then its copies."""
-    if world.retainer is None:
+    if settings.retainer is None:
         return
-    for seq, place in enumerate(world.places):
-        parts = (world.retainer, "control", place, "gone", "expiries", *world.batch_variables)
-        expire = _RetentionRule(rules, world.retainer, segment_of(seq))
+    for seq, place in enumerate(settings.places):
+        variables = (
+            settings.retainer,
+            "control",
+            place,
+            "gone",
+            "expiries",
+            *settings.batch_variables,
+        )
+        expire = _RetentionRule(rules, settings.retainer, segment_of(seq))
         makes = ["delete_segment", "store_drop"]
         allowed = {"expiries": has_budget}
-        yield step(f"{place} expires", "expire", parts, parts, expire, allowed, makes=makes)
+        yield step(f"{place} expires", "expire", variables, variables, expire, allowed, makes=makes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +121,7 @@ class _OrphanArrival:
         copies = self.place.copies(held, segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         end = "refused" if isinstance(reply, Sealed) else stored_at(slot.dispatch, reply.last)
-        label = f"{self.slot} reaches {self.place.part} after the restart and is {end}"
+        label = f"{self.slot} reaches {self.place.variable} after the restart and is {end}"
         stored = self.place.with_copies(held, segment_id, Copies(primary, copies.majority))
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]

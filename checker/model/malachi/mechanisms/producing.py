@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     offline_plane,
     without_guesses,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
     done,
@@ -45,19 +45,21 @@ Overflow = Callable[..., bool]
 PLAN = ("produce_plan",)
 
 
-def batch_steps(world: World, rules: Rules) -> Iterator[Step]:
+def batch_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield every step of every batch that the scope produces."""
-    for slot, records in world.records.items():
-        yield from BatchSteps(world, rules, slot, records).steps()
+    for slot, records in settings.records.items():
+        yield from BatchSteps(settings, rules, slot, records).steps()
 
 
-def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
+def segment_bound_tests(
+    settings: ScopeSettings, rules: Rules
+) -> Iterator[tuple[tuple[str, ...], Overflow]]:
     """Yield for each batch a test of whether the bound on segments blocks it.
 
     Each item holds the names of the state variables to read, and the test of their values.
     """
-    for slot, records in world.records.items():
-        batch = BatchSteps(world, rules, slot, records)
+    for slot, records in settings.records.items():
+        batch = BatchSteps(settings, rules, slot, records)
         yield batch.plan_reads, batch.hits_segment_bound
 
 
@@ -65,7 +67,7 @@ def segment_bound_tests(world: World, rules: Rules) -> Iterator[tuple[tuple[str,
 class BatchSteps:
     """The steps of one batch, from reserving its offsets to its acknowledgement or failure."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     slot: str
     records: tuple[Record, ...]
@@ -86,12 +88,12 @@ class BatchSteps:
         """Yield the batch's steps, in the order in which it takes them."""
         name, slot, is_free = self.name, self.slot, {self.slot: is_unplanned}
         both, told = (name, slot), (name, slot, "control")
-        if self.world.is_reshaped:
+        if self.settings.is_reshaped:
             yield step(
                 f"{slot} is sent", "send", self.plan_reads, told, self.register, is_free, makes=PLAN
             )
         else:
-            alone = tuple(part for part in self.plan_reads if part != "control")
+            alone = tuple(variable for variable in self.plan_reads if variable != "control")
             yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
             yield step(
                 f"{slot} opens a segment",
@@ -105,10 +107,10 @@ class BatchSteps:
         title = f"{slot} is answered"
         answered = {slot: is_a(Answered)}
         yield step(title, "hear", both, both, self.receive_answer, answered, makes=HEARING)
-        if not self.world.is_reshaped:
+        if not self.settings.is_reshaped:
             held = {slot: is_a(Held)}
             yield step(f"{slot} is held too long", "hold", both, (slot,), self.time_out, held)
-            if self.world.may(FaultKind.SILENCE):
+            if self.settings.may(FaultKind.SILENCE):
                 written = (name, "control")
                 rule = self.open_unheard
                 opens = f"{slot} opens unheard"
@@ -116,9 +118,9 @@ class BatchSteps:
                 yield fault(
                     opens, "open unheard", self.plan_reads, written, rule, is_free, makes=makes
                 )
-        if not self.world.has_brokers:
-            yield from append_steps(self.world, self.rules, slot)
-        if self.world.may(FaultKind.LOSS):
+        if not self.settings.has_brokers:
+            yield from append_steps(self.settings, self.rules, slot)
+        if self.settings.may(FaultKind.LOSS):
             under_way = {slot: is_under_way}
             yield fault(
                 f"{slot} is lost", "lose", both, both, self.lose, under_way, makes=["give_up"]
@@ -144,21 +146,21 @@ class BatchSteps:
             return ()
         plane = ControlPlane(self.rules, view)
         planned, sent, calls = self._plan_batch(front, slot, plane)
-        if not plane.was_asked and not self.world.is_reshaped:
+        if not plane.was_asked and not self.settings.is_reshaped:
             return ()
         if not isinstance(sent, Sent):
             label = f"{self.name} cannot open a segment: its registration is refused"
-            if self.world.is_reshaped and isinstance(sent, Refusal):
+            if self.settings.is_reshaped and isinstance(sent, Refusal):
                 label = f"{self.name} cannot send {self.slot}: {sent.name}"
             return [done(label, (planned, slot, plane.view), calls)]
-        if sent.dispatch.segment_id.seq >= self.world.segments:
+        if sent.dispatch.segment_id.seq >= self.settings.segments:
             return ()
         verb = "is refused, adopts" if plane.view == view else "opens"
         return [done(self._label_for_send(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
     def hits_segment_bound(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
         """Return whether only the bound on segments keeps the batch from opening a segment."""
-        most = self.world.segments
+        most = self.settings.segments
         if max(front.sequences.values(), default=0) < most or not self._may_plan(
             front, slot, earlier
         ):
@@ -173,7 +175,7 @@ class BatchSteps:
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
         planned, _, calls = self._plan_batch(front, slot, plane)
         opened = metadata_of(plane.view, TOPIC).segments
-        if plane.view == view or len(opened) > self.world.segments:
+        if plane.view == view or len(opened) > self.settings.segments:
             return ()
         label = f"{self.name} registers a segment and gets no answer"
         return [done(label, (planned, plane.view), calls)]
@@ -215,7 +217,7 @@ class BatchSteps:
     def lose(self, front: Frontend, slot: Sent | Answered) -> Outcomes:
         """Lose the batch or its answer; the client is told that it failed."""
         is_sent = isinstance(slot, Sent)
-        where = "" if self.world.is_reshaped else " on its way"
+        where = "" if self.settings.is_reshaped else " on its way"
         label = f"{self.slot} is lost{where}" if is_sent else f"the answer to {self.slot} is lost"
         calls = Recorder(self.rules, self.name)
         return [done(label, (give_up_batch(calls, front, slot.dispatch), Failed()), calls)]
@@ -242,8 +244,12 @@ class BatchSteps:
         """
         calls = Recorder(self.rules, self.name)
         planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
-        world = self.world
-        if world.is_reshaped or self.name not in world.readers or not world.may(FaultKind.MUTENESS):
+        settings = self.settings
+        if (
+            settings.is_reshaped
+            or self.name not in settings.readers
+            or not settings.may(FaultKind.MUTENESS)
+        ):
             planned = without_guesses(planned)
         match reply:
             case Planned(_, (dispatch,)):
@@ -254,8 +260,10 @@ class BatchSteps:
     def _hold_or_fail(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
         """Return the trace label and new state of a batch that a fenced segment refused."""
         segment_id = slot.dispatch.segment_id
-        label = f"{self.name} hears that {self.world.segment_name(segment_id)} is sealed at {end}"
-        if self.world.is_reshaped:
+        label = (
+            f"{self.name} hears that {self.settings.segment_name(segment_id)} is sealed at {end}"
+        )
+        if self.settings.is_reshaped:
             return label, Failed()
         is_own = is_own_fence(front, segment_id, NOW, WINDOW, self.rules)
         if self.rules.is_planned_again(is_own, slot.is_again):
@@ -263,8 +271,8 @@ class BatchSteps:
         return f"{label}, and fails {self.slot}", Failed()
 
     def _label_for_send(self, dispatch: Dispatch, verb: str) -> str:
-        place = self.world.segment_name(dispatch.segment_id)
-        if self.world.is_reshaped:
+        place = self.settings.segment_name(dispatch.segment_id)
+        if self.settings.is_reshaped:
             return f"{self.name} sends {self.slot} to {place}"
         last = f" to {dispatch.last}" if dispatch.last > dispatch.first else ""
         end = f"{self.slot} at {dispatch.first}{last}"

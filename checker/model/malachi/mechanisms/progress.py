@@ -10,7 +10,7 @@ from typing import cast
 
 from malachi_model.checker.model.common.scopes_file import error_at
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, sources_of
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     RANGE,
     TOPIC,
@@ -51,33 +51,35 @@ FAIR: Mapping[str, frozenset[str]] = {
         }
     ),
 }
-"""For each value of `World.settles`, the names of the rules for which fairness is assumed.
+"""For each value of `ScopeSettings.settles`, the names of the rules for which fairness is assumed.
 
 That setting chooses the liveness properties that a scope is checked for.
 """
 
 
-def with_liveness_goals(model: Model, world: World, findings: Collection[str] = ()) -> Model:
+def with_liveness_goals(
+    model: Model, settings: ScopeSettings, findings: Collection[str] = ()
+) -> Model:
     """Return the model with the scope's liveness goals, which tolerate `findings`.
 
     Some kinds of liveness goal replace the model's coverage goals.
     """
-    if world.settles is None:
+    if settings.settles is None:
         return model
-    if world.settles not in FAIR:
-        raise error_at(model.name, "settles", unknown("kind of progress", world.settles, FAIR))
-    fair = FAIR[world.settles] & {step.rule_name for step in model.steps}
-    goals = model.goals if world.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
+    if settings.settles not in FAIR:
+        raise error_at(model.name, "settles", unknown("kind of progress", settings.settles, FAIR))
+    fair = FAIR[settings.settles] & {step.rule_name for step in model.steps}
+    goals = model.goals if settings.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
     progress = tuple(
         replace(goal, but_for=tuple(trap for trap in goal.but_for if trap[0] in findings))
-        for goal in GOALS[world.settles](world)
+        for goal in GOALS[settings.settles](settings)
     )
     return replace(model, progress=progress, fair=fair, goals=goals)
 
 
-def roll_goals(world: World) -> Iterator[ProgressGoal]:
+def roll_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     """[ROL-38] Yield the goals that every pending roll is eventually sealed or cleared."""
-    for name in world.frontends:
+    for name in settings.frontends:
         said = f"Whatever messages were lost, {name} can still finish its pending rolls."
         goal = f"an_owed_roll_of_{name}_can_still_be_settled"
         yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), has_no_pending_roll)
@@ -88,20 +90,20 @@ def roll_goals(world: World) -> Iterator[ProgressGoal]:
         yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), has_no_pending_roll)
 
 
-def held_batch_goals(world: World) -> Iterator[ProgressGoal]:
+def held_batch_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     """[ROL-42] Yield the goal that no batch waits for ever for its segment's seal.
 
     A batch waits, at most once, if its frontend's own fence made the segment refuse it.
     """
     sentence = "It is planned again or failed once its fence is answered or its window ends. (P4)"
     yield _inevitable_goal(
-        "no_batch_is_held_for_ever", "ROL-42", sentence, world.batch_variables, no_batch_is_held
+        "no_batch_is_held_for_ever", "ROL-42", sentence, settings.batch_variables, no_batch_is_held
     )
 
 
-def refresh_goals(world: World) -> Iterator[ProgressGoal]:
+def refresh_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     """[RFR-30, RFR-32] Yield the goals that frontends drop sealed heads and learn range ends."""
-    for name in world.readers:
+    for name in settings.readers:
         yield _inevitable_goal(
             f"{name}_leaves_a_stale_head_at_last",
             "RFR-30",
@@ -116,7 +118,7 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
         yield _inevitable_goal(
             goal, "RFR-32", sentence, (name, f"{name}.read", "faults"), is_recovered, may_recover
         )
-    for slot in world.batch_variables:
+    for slot in settings.batch_variables:
         name = slot.partition(".")[0]
         yield _inevitable_goal(
             f"an_answer_to_{slot.replace('.', '_')}_makes_the_range_readable_at_last",
@@ -128,10 +130,10 @@ def refresh_goals(world: World) -> Iterator[ProgressGoal]:
         )
 
 
-def reshape_goals(world: World) -> Iterator[ProgressGoal]:
+def reshape_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     """[ROL-39, RNG-15] Yield the goals that fenced heads get sealed, and splits or merges end."""
-    works = tuple(f"{name}.work" for name, _ in world.reshapers)
-    reads = tuple(f"{name}.read" for name, _ in world.reshapers)
+    works = tuple(f"{name}.work" for name, _ in settings.reshapers)
+    reads = tuple(f"{name}.read" for name, _ in settings.reshapers)
     goal = "a_closed_head_is_recorded_at_last"
     sentence = (
         "A store does not stay fenced for ever while the control plane lists its segment as active."
@@ -151,30 +153,30 @@ def reshape_goals(world: World) -> Iterator[ProgressGoal]:
         "RNG-15",
         "Who tries again with a view that is up to date, when nobody writes any more and nothing"
         " fails, gets the children. (P9)",
-        ("control", *works, *world.readers, *world.batch_variables, "faults"),
+        ("control", *works, *settings.readers, *settings.batch_variables, "faults"),
         is_reshaped,
         is_undisturbed,
     )
 
 
-def write_goals(world: World) -> Iterator[ProgressGoal]:
+def write_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     """[ROL-39] Yield two kinds of liveness goals: writes resume, and rolls by age finish."""
-    segments = range(world.segments)
-    copies = (copy_name(broker, seq) for seq in segments for broker in world.brokers)
+    segments = range(settings.segments)
+    copies = (copy_name(broker, seq) for seq in segments for broker in settings.brokers)
     writable = ProgressGoal(
         "a_range_can_take_writes_again",
         "ROL-39",
         "Whatever was fenced, the range can still get an active segment with a majority of"
         " unfenced copies.",
         "possible",
-        ("control", *world.brokers, *copies),
-        partial(is_writable, world),
-        but_for=(("F36", partial(only_followers_are_fenced, world)),),
+        ("control", *settings.brokers, *copies),
+        partial(is_writable, settings),
+        but_for=(("F36", partial(only_followers_are_fenced, settings)),),
     )
     yield writable
     name, said = "a_range_takes_writes_again", "A range is never closed for good."
     yield replace(writable, name=name, sentence=said, kind="inevitable")
-    for name in world.sweepers:
+    for name in settings.sweepers:
         goal = f"an_unanswered_roll_of_{name}_is_settled_at_last"
         sentence = (
             f"{name} eventually finishes every pending roll, whatever happened to the segment's"
@@ -184,39 +186,43 @@ def write_goals(world: World) -> Iterator[ProgressGoal]:
 
 
 def head_replica_states(
-    world: World, view: View, *parts: Hashable
+    settings: ScopeSettings, view: View, *variables: Hashable
 ) -> list[tuple[bool, bool]] | None:
     """Return (is up, is unfenced) for each replica of the range's active segment, primary first.
 
     Return None if no segment is active.
     """
-    head, brokers = active_segment(metadata_of(view, TOPIC), RANGE), world.brokers
+    head, brokers = active_segment(metadata_of(view, TOPIC), RANGE), settings.brokers
     if head is None:
         return None
     segment_id, segment = head
-    logs = cast("tuple[Copy, ...]", parts[len(brokers) * (1 + segment_id.seq) :])
+    logs = cast("tuple[Copy, ...]", variables[len(brokers) * (1 + segment_id.seq) :])
     found = {
         broker: (bool(is_up), log is None or not log.fenced)
-        for broker, is_up, log in zip(brokers, parts, logs, strict=False)
+        for broker, is_up, log in zip(brokers, variables, logs, strict=False)
     }
     return [found[each] for each in segment.replica_set]
 
 
-def is_writable(world: World, view: View, *parts: Hashable) -> bool:
+def is_writable(settings: ScopeSettings, view: View, *variables: Hashable) -> bool:
     """[ROL-39] Return whether the range can take writes (P2).
 
     It can if it has no head, or if the head's primary and a majority are up and unfenced.
     """
-    replicas = head_replica_states(world, view, *parts)
+    replicas = head_replica_states(settings, view, *variables)
     return replicas is None or (all(replicas[0]) and 2 * sum(map(all, replicas)) > len(replicas))
 
 
-def only_followers_are_fenced(world: World, view: View, *parts: Hashable) -> bool:
+def only_followers_are_fenced(settings: ScopeSettings, view: View, *variables: Hashable) -> bool:
     """Return whether a head has three live replicas, and only both followers are fenced (F36)."""
-    return head_replica_states(world, view, *parts) == [(True, True), (True, False), (True, False)]
+    return head_replica_states(settings, view, *variables) == [
+        (True, True),
+        (True, False),
+        (True, False),
+    ]
 
 
-def consumer_goals(_: World) -> Iterator[ProgressGoal]:
+def consumer_goals(_: ScopeSettings) -> Iterator[ProgressGoal]:
     """[RDG-32] Yield the goals that a consumer reaches its range's end despite expiry or faults."""
     sentence = "Whatever expired or failed, some way leads the consumer to the end of its range."
     reads = ("f1", "control", "logs", "past", "c1")
@@ -245,7 +251,7 @@ def has_read_to_end(
     )
 
 
-GOALS: Mapping[str, Callable[[World], Iterator[ProgressGoal]]] = {
+GOALS: Mapping[str, Callable[[ScopeSettings], Iterator[ProgressGoal]]] = {
     "owed rolls": roll_goals,
     "held batches": held_batch_goals,
     "refreshes": refresh_goals,
@@ -257,14 +263,14 @@ GOALS: Mapping[str, Callable[[World], Iterator[ProgressGoal]]] = {
 
 def _inevitable_goal(
     name: str,
-    clause: str,
+    rule_id: str,
     sentence: str,
     reads: tuple[str, ...],
     reached: Callable[..., bool],
     owed: Callable[..., bool] | None = None,
 ) -> ProgressGoal:
     """Return the liveness goal that `reached` eventually holds; `owed` is its precondition."""
-    return ProgressGoal(name, clause, sentence, "inevitable", reads, reached, owed)
+    return ProgressGoal(name, rule_id, sentence, "inevitable", reads, reached, owed)
 
 
 def has_no_pending_roll(front: Frontend) -> bool:
@@ -289,7 +295,7 @@ def may_refresh_head(front: Frontend, _view: View, reading: Reading) -> bool:
     return RANGE in front.heads and reading.left > 0
 
 
-def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
+def is_recovered(front: Frontend, *_variables: Hashable) -> bool:
     """[RFR-32] Return whether the frontend knows the range's end, so that the range can be read."""
     return RANGE not in front.unrecovered
 
@@ -335,26 +341,30 @@ def no_head_is_fenced(view: View, logs: Logs) -> bool:
     )
 
 
-def is_reshaped(view: View, *_parts: Hashable) -> bool:
+def is_reshaped(view: View, *_variables: Hashable) -> bool:
     """[RNG-10] Return whether the topic lists more than one range, as it does after a split."""
     return len(listed_ranges(view)) > 1
 
 
-def may_try_again(_view: View, *parts: Hashable) -> bool:
+def may_try_again(_view: View, *variables: Hashable) -> bool:
     """[RNG-15] Return whether the budgets allow another refresh and another split or merge."""
-    tries = sum(part.left for part in parts if isinstance(part, Reshaping))
-    reads = sum(part.left for part in parts if isinstance(part, Reading))
+    tries = sum(variable.left for variable in variables if isinstance(variable, Reshaping))
+    reads = sum(variable.left for variable in variables if isinstance(variable, Reading))
     return tries > 0 and reads > 0
 
 
-def is_undisturbed(view: View, *parts: Hashable) -> bool:
+def is_undisturbed(view: View, *variables: Hashable) -> bool:
     """[RNG-15] Return whether a split or merge can be retried with fresh views and no faults.
 
     An attempt is left, none is in progress, and no other frontend has anything to do.
     """
-    faults = parts[-1]
-    works = [part for part in parts if isinstance(part, Reshaping)]
+    faults = variables[-1]
+    works = [variable for variable in variables if isinstance(variable, Reshaping)]
     is_free = all(work.left > 0 and not work.is_under_way for work in works)
-    is_fresh = all(part.view == view for part in parts if isinstance(part, Frontend))
-    is_quiet = not any(part is None or isinstance(part, Sent | Answered) for part in parts)
+    is_fresh = all(
+        variable.view == view for variable in variables if isinstance(variable, Frontend)
+    )
+    is_quiet = not any(
+        variable is None or isinstance(variable, Sent | Answered) for variable in variables
+    )
     return faults == 0 and is_free and is_fresh and is_quiet

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, fault, step
 from malachi_model.checker.model.malachi.mechanisms.storing import primary_logs
 from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, Reading
@@ -21,23 +21,23 @@ from malachi_model.spec.vocabulary import Offset, Segment, SegmentId
 REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
-def refresh_steps(world: World, rules: Rules) -> Iterator[Step]:
+def refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps in which frontends refresh and recover, in a scope that has stores."""
-    for name in () if world.is_calls_only else world.readers:
-        slot, refresh = f"{name}.read", _RefreshRules(world, rules, name)
+    for name in () if settings.is_calls_only else settings.readers:
+        slot, refresh = f"{name}.read", _RefreshRules(settings, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
-        stored, due = (*both, *world.places), {slot: is_recovering}
+        stored, due = (*both, *settings.places), {slot: is_recovering}
         title = f"{name} begins to read"
         ready = {slot: may_begin_read}
         yield step(title, "read", (slot, "control"), (slot,), refresh.begin_read, ready)
-        if world.is_reshaped:
+        if settings.is_reshaped:
             rule = refresh.install_and_recover
             makes = REFRESH + RECOVER
             yield step(f"{name} refreshes", "install", stored, both, rule, read, makes=makes)
             continue
         yield step(f"{name} refreshes", "install", both, both, refresh.install, read, makes=REFRESH)
         yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due, makes=RECOVER)
-        if world.may(FaultKind.MUTENESS):
+        if settings.may(FaultKind.MUTENESS):
             mute = refresh.fail_recovery
             seeds = ["seed_unrecovered_range"]
             yield fault(f"{name} hears nothing", "recover mute", both, both, mute, due, makes=seeds)
@@ -62,7 +62,7 @@ def is_recovering(reading: Reading) -> bool:
 class _RefreshRules:
     """[RFR-4] The rules for one frontend's refresh."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     name: str
 
@@ -84,14 +84,14 @@ class _RefreshRules:
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
-        recovered = recover_ends(calls, installed, primary_logs(self.world, stores))
+        recovered = recover_ends(calls, installed, primary_logs(self.settings, stores))
         return [
             done(f"{self.name} installs what it read", (recovered, Reading(reading.left)), calls)
         ]
 
     def recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """[RFR-29] Learn the range's end from its last segment's seal, or from its primary."""
-        held = primary_logs(self.world, stores)
+        held = primary_logs(self.settings, stores)
         (end,) = (range_end(each, held) for each in last_segments(front))
         label = f"{self.name} recovers that the range ends at {end}"
         calls = Recorder(self.rules, self.name)

@@ -9,7 +9,7 @@ from malachi_model.checker.model.malachi.calls.rules import NOW, Delivery, Range
 from malachi_model.checker.model.malachi.invariants.table import RESHAPING, unanswered_names
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_primary
 from malachi_model.checker.model.malachi.mechanisms.rule_variants import ControlPlane
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
     done,
@@ -38,13 +38,13 @@ Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
 """An action of a splitting or merging frontend that sends a command to the control plane."""
 
 
-def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
+def reshape_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps of splits and merges, and of any coordinator that seals heads left fenced."""
-    for name, parents in world.reshapers:
-        yield from _ReshapeSteps(world, rules, name, tuple(map(range_of, parents))).steps()
-    if world.is_healed:
-        reads = ("control", *world.places)
-        heal = _SealOrphans(world, rules)
+    for name, parents in settings.reshapers:
+        yield from _ReshapeSteps(settings, rules, name, tuple(map(range_of, parents))).steps()
+    if settings.is_healed:
+        reads = ("control", *settings.places)
+        heal = _SealOrphans(settings, rules)
         makes = ["authority_command"]
         yield step("a coordinator heals", "heal", reads, ("control",), heal, makes=makes)
 
@@ -53,7 +53,7 @@ def reshape_steps(world: World, rules: Rules) -> Iterator[Step]:
 class _ReshapeSteps:
     """The steps of one frontend's split or merge."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     name: str
     parents: RangeIds
@@ -65,7 +65,7 @@ class _ReshapeSteps:
         title = f"{name} looks for a head"
         reads = (name, work)
         yield step(title, "look", reads, (work,), self.send_fence, free, makes=["active_roll"])
-        stored = (work, *self.world.places)
+        stored = (work, *self.settings.places)
         label = f"{name}'s fence arrives"
         guard = {work: has_sent_fence}
         yield step(label, "close", stored, stored, self.deliver_fence, guard, makes=FENCE)
@@ -77,12 +77,12 @@ class _ReshapeSteps:
             f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
         )
         yield step(f"{name} reshapes", "reshape", told, told, reshape, free, makes=RESHAPING)
-        if self.world.may(FaultKind.LOSS):
+        if self.settings.may(FaultKind.LOSS):
             under_way = {work: has_fence}
             yield fault(
                 f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
             )
-        if self.world.may(FaultKind.SILENCE):
+        if self.settings.may(FaultKind.SILENCE):
             record, reshape = (
                 partial(self.run_unanswered, self.seal),
                 partial(self.run_unanswered, self.reshape),
@@ -106,15 +106,15 @@ class _ReshapeSteps:
         if roll is None:
             label = f"{self.name} finds no head in r{parent.seq}"
             return [done(label, (replace(work, ready=(*work.ready, parent)),), calls)]
-        label = f"{self.name} sends the fence of {self.world.segment_name(roll.segment_id)}"
+        label = f"{self.name} sends the fence of {self.settings.segment_name(roll.segment_id)}"
         return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
     def deliver_fence(self, work: Reshaping, held: Hashable) -> Outcomes:
         """Deliver the fence of a split or merge to the primary of the range's active segment."""
-        (place,) = log_slots(self.world)
+        (place,) = log_slots(self.settings)
         calls = Recorder(self.rules, self.name)
         fence, closed, stored = fence_primary(calls, place, fence_of(work), held)
-        where = self.world.segment_name(fence.roll.segment_id)
+        where = self.settings.segment_name(fence.roll.segment_id)
         label = f"{self.name}'s fence closes {where} at {closed.end}"
         return [done(label, (replace(work, fence=fence), stored), calls)]
 
@@ -122,7 +122,7 @@ class _ReshapeSteps:
         """Lose the fence or its answer; the caller gives up."""
         fence = fence_of(work)
         what = "answered fence" if fence.closed else "fence"
-        place = self.world.segment_name(fence.roll.segment_id)
+        place = self.settings.segment_name(fence.roll.segment_id)
         return [Outcome(f"{self.name}'s {what} of {place} is lost", (Reshaping(work.left),))]
 
     def run_answered(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
@@ -144,7 +144,7 @@ class _ReshapeSteps:
         end, byte_size = fence.closed
         calls = Recorder(self.rules, self.name)
         recorded, reply = calls.record_seal(front, fence.roll, end, byte_size, NOW, plane.tell)
-        place = self.world.segment_name(fence.roll.segment_id)
+        place = self.settings.segment_name(fence.roll.segment_id)
         after = replace(work, ready=(*work.ready, fence.roll.range_id), fence=None)
         if isinstance(reply, Refusal):
             after = Reshaping(work.left)
@@ -171,12 +171,12 @@ class _ReshapeSteps:
 class _SealOrphans:
     """The rule in which a coordinator seals the head segments that are fenced but not sealed."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
 
     def __call__(self, view: View, *stores: Hashable) -> Outcomes:
         """[HEA-15] Seal each fenced head segment at the end that its latch records."""
-        metadata, held = metadata_of(view, TOPIC), primary_logs(self.world, stores)
+        metadata, held = metadata_of(view, TOPIC), primary_logs(self.settings, stores)
         heads = (active_segment(metadata, range_id) for range_id in sorted(metadata.ranges))
         fenced = [
             (head, latch.end, latch.byte_size)
@@ -188,7 +188,7 @@ class _SealOrphans:
             after, _ = calls.command_as_other(after, command)
         if after == view:
             return ()
-        names = ", ".join(self.world.segment_name(head) for head, _, _ in fenced)
+        names = ", ".join(self.settings.segment_name(head) for head, _, _ in fenced)
         return [done(f"a coordinator at {BROKERS[0]} seals {names}", (after,), calls)]
 
 

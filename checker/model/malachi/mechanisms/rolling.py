@@ -11,7 +11,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     offline_plane,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
     done,
@@ -43,23 +43,23 @@ from malachi_model.spec.vocabulary import ByteSize, Fencing, Offset, SegmentId, 
 FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
-def roll_steps(world: World, rules: Rules) -> Iterator[Step]:
+def roll_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps of rolls and failovers, in the kinds of scope that have them."""
-    if world.is_reshaped or world.is_calls_only:
+    if settings.is_reshaped or settings.is_calls_only:
         return
-    places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(world))]
-    for name in world.frontends:
+    places = [(place, segment_of(seq)) for seq, place in enumerate(log_slots(settings))]
+    for name in settings.frontends:
         for place, segment_id in places:
-            yield from _FenceSteps(rules, name, place, segment_id).steps(world)
-    for name in world.sweepers:
+            yield from _FenceSteps(rules, name, place, segment_id).steps(settings)
+    for name in settings.sweepers:
         sweep = _AgeSweep(rules, name)
         yield step(
             f"{name} sweeps", "sweep", (name, "control"), (name,), sweep, makes=["request_rolls"]
         )
-    for place, segment_id in places if world.may(FaultKind.FAILOVER) else ():
-        parts, failover = ("control", place.part), _FailoverRule(rules, place, segment_id)
-        title = f"{place.part} fails over"
-        yield fault(title, "fail over", parts, parts, failover, makes=["authority_command"])
+    for place, segment_id in places if settings.may(FaultKind.FAILOVER) else ():
+        variables, failover = ("control", place.variable), _FailoverRule(rules, place, segment_id)
+        title = f"{place.variable} fails over"
+        yield fault(title, "fail over", variables, variables, failover, makes=["authority_command"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,9 @@ class _FenceSteps:
     place: LogSlot
     segment_id: SegmentId
 
-    def steps(self, world: World) -> Iterator[Step]:
+    def steps(self, settings: ScopeSettings) -> Iterator[Step]:
         """Yield the fence's steps in the order in which they happen, then its allowed faults."""
-        name, place = self.name, self.place.part
+        name, place = self.name, self.place.variable
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
         free, asked, closed = {slot: is_nothing}, {slot: is_fence_sent}, {slot: is_fence_answered}
@@ -81,25 +81,25 @@ class _FenceSteps:
             f"{name} fences {place}", "fence", both, both, self.send, free, makes=["fences_to_send"]
         )
         stored = (slot, place)
-        if not world.has_brokers:
+        if not settings.has_brokers:
             yield step(f"{slot} closes", "close", stored, stored, self.deliver, asked, makes=FENCE)
         yield step(f"{slot} is recorded", "record", told, told, self.seal, closed, makes=RECORD)
         yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
         yield step(f"{slot} is late", "wait", both, (name,), self.time_out, free, makes=["wait"])
-        if world.may(FaultKind.DELAY):
+        if settings.may(FaultKind.DELAY):
             under_way = {slot: is_not_none}
             yield fault(
                 f"{slot} is slow", "delay", both, (name,), self.time_out, under_way, makes=["wait"]
             )
-        if world.may(FaultKind.LOSS):
+        if settings.may(FaultKind.LOSS):
             under_way = {slot: is_not_none}
             yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
-        if world.may(FaultKind.SILENCE):
+        if settings.may(FaultKind.SILENCE):
             unheard = self.record_unanswered
             title = f"{slot} is unheard"
             makes = unanswered_names(*RECORD)
             yield fault(title, "record unheard", told, told, unheard, closed, makes=makes)
-        if world.may(FaultKind.FAILURE):
+        if settings.may(FaultKind.FAILURE):
             yield fault(
                 f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
             )
@@ -113,17 +113,19 @@ class _FenceSteps:
         roll = replace(rolls[0], fence_sent_at=None)
         guess = self.rules.end_without_fence(front, roll)
         if guess is not None:
-            label = f"{self.name} takes {guess[0]} for the end of {self.place.part}"
+            label = f"{self.name} takes {guess[0]} for the end of {self.place.variable}"
             return [done(label, (marked, Fence(roll, Closed(*guess))), calls)]
         was_sent = front.rolling[roll.range_id].fence_sent_at is not None
-        label = f"{self.name} sends the fence of {self.place.part}{' again' if was_sent else ''}"
+        label = (
+            f"{self.name} sends the fence of {self.place.variable}{' again' if was_sent else ''}"
+        )
         return [done(label, (marked, Fence(roll)), calls)]
 
     def deliver(self, fence: Fence, held: Hashable) -> Outcomes:
         """Fence the segment's log at its primary."""
         calls = Recorder(self.rules, self.name)
         answered, closed, stored = fence_primary(calls, self.place, fence, held)
-        label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
+        label = f"{self.name}'s fence closes {self.place.variable} at {closed.end}"
         return [done(label, (answered, stored), calls)]
 
     def seal(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
@@ -132,7 +134,7 @@ class _FenceSteps:
         recorded, end, calls = self._record_answer(front, fence, plane)
         if not plane.was_asked:
             return ()
-        label = f"{self.name} records that {self.place.part} ends at {end}"
+        label = f"{self.name} records that {self.place.variable} ends at {end}"
         return [done(label, (recorded, None, plane.view), calls)]
 
     def record_unanswered(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
@@ -143,7 +145,9 @@ class _FenceSteps:
             recorded, _, calls = self._record_answer(front, fence, plane)
             # Compared one by one: a view of unknown integers has no hash.
             if plane.was_asked and plane.view not in [each.values[-1] for each in found]:
-                label = f"{self.name} seals {self.place.part}, and the command is {delivery.value}"
+                label = (
+                    f"{self.name} seals {self.place.variable}, and the command is {delivery.value}"
+                )
                 found.append(done(label, (recorded, None, plane.view), calls))
         return found
 
@@ -153,17 +157,17 @@ class _FenceSteps:
         settled, _, calls = self._record_answer(front, fence, plane)
         if plane.was_asked:
             return ()
-        label = f"{self.name} hears of its fence of {self.place.part}, which it knows is sealed"
+        label = f"{self.name} hears of its fence of {self.place.variable}, which it knows is sealed"
         return [done(label, (settled, None), calls)]
 
     def lose(self, fence: Fence) -> Outcomes:
         """Lose the fence or its answer."""
         what = "the answer to " if fence.closed else ""
-        return [Outcome(f"{what}{self.name}'s fence of {self.place.part} is lost", (None,))]
+        return [Outcome(f"{what}{self.name}'s fence of {self.place.variable} is lost", (None,))]
 
     def fail(self, front: Frontend, fence: Fence) -> Outcomes:
         """[ROL-46] Fail the fence with an error: it never reached the primary."""
-        label = f"{self.name}'s fence of {self.place.part} fails"
+        label = f"{self.name}'s fence of {self.place.variable} fails"
         calls = Recorder(self.rules, self.name)
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
@@ -178,7 +182,7 @@ class _FenceSteps:
             awaited = awaited.set(range_id, Fencing(self.segment_id, PAST))
         if rolling is front.rolling and awaited is front.fencing:
             return ()
-        label = f"the window of {self.name}'s fence of {self.place.part} passes"
+        label = f"the window of {self.name}'s fence of {self.place.variable} passes"
         calls = Recorder(self.rules, self.name)
         later = replace(front, rolling=rolling, fencing=awaited)
         return [done(label, (calls.add("wait", {"range": range_id}, front, later),), calls)]
@@ -257,5 +261,5 @@ class _FailoverRule:
         after, calls = view, Recorder(self.rules)
         for command in self.rules.failover_plan(metadata, live, answers, NOW, ()):
             after, _ = calls.command_as_other(after, command)
-        label = f"a failover seals {self.place.part} at {end}"
+        label = f"a failover seals {self.place.variable} at {end}"
         return [done(label, (after, Copies(copies.primary, majority)), calls)]

@@ -71,7 +71,7 @@ ON_THREE_BROKERS = Options(brokers=BROKERS, replication_factor=len(BROKERS))
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class ScopeSettings:
     """The settings and bounds of a scope.
 
     By default, two frontends each write one record, which fills a segment, and then fence the
@@ -170,7 +170,7 @@ class World:
     """The options with which the frontends are opened."""
     policies: Map[vocabulary.PolicyName, vocabulary.TopicPolicy] = field(default_factory=Map)
     """The defined topic policies, by name."""
-    further: "World | None" = None
+    further: "ScopeSettings | None" = None
     """Extra `orders` and `operator` commands that a setting in the scope's name can add."""
 
     script: Script | None = None

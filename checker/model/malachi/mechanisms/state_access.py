@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.invariants.bindings import all_invarian
 from malachi_model.checker.model.malachi.invariants.for_search import ModelView, as_search_invariant
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached, sources_of
 from malachi_model.checker.model.malachi.invariants.queries import Need, Queries
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import event_kinds, events_in
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     SPARE,
@@ -64,21 +64,21 @@ class VarNames:
     """The names of the state variables with each broker's copy, by segment number."""
 
 
-def variable_names(world: World, rules: Rules, initial: Parts) -> VarNames:
+def variable_names(settings: ScopeSettings, rules: Rules, initial: Parts) -> VarNames:
     """Return the names of a scope's state variables, grouped by what they hold."""
-    segments = range(world.segments if world.has_brokers else 0)
+    segments = range(settings.segments if settings.has_brokers else 0)
     return VarNames(
         rules,
-        world.policies,
+        settings.policies,
         tuple(name for name, value in initial.items() if isinstance(value, Frontend)),
-        tuple(each for each in world.batch_variables if each in initial),
-        tuple(each for each in world.places if each in initial and each != "logs"),
-        tuple({each: copy_name(each, seq) for each in world.brokers} for seq in segments),
+        tuple(each for each in settings.batch_variables if each in initial),
+        tuple(each for each in settings.places if each in initial and each != "logs"),
+        tuple({each: copy_name(each, seq) for each in settings.brokers} for seq in segments),
     )
 
 
 def variables_by_need(
-    world: World, layout: VarNames, initial: Parts
+    settings: ScopeSettings, layout: VarNames, initial: Parts
 ) -> dict[Need, tuple[str, ...]]:
     """Return, for each kind of data that invariants need, the state variables that hold it.
 
@@ -101,7 +101,7 @@ def variables_by_need(
         "delivered": ["consumer"],
         "consumers": ["c1"],
         "reader": ["f1", "logs"] if "logs" in initial else [],
-        "reads": [f"{name}.reads" for name in world.frontends],
+        "reads": [f"{name}.reads" for name in settings.frontends],
     }
     found = {need: tuple(it for it in names if it in initial) for need, names in wanted.items()}
     return {need: names for need, names in found.items() if names} | {"callers": ()}
@@ -120,17 +120,17 @@ class SearchedState(Queries):
     `Queries` documents the methods.
     """
 
-    __slots__ = ("earlier", "layout", "parts")
+    __slots__ = ("earlier", "layout", "variables")
 
-    def __init__(self, layout: VarNames, parts: Parts, earlier: Parts | None = None) -> None:
+    def __init__(self, layout: VarNames, variables: Parts, earlier: Parts | None = None) -> None:
         self.layout = layout
-        self.parts: Mapping[str, Any] = parts
+        self.variables: Mapping[str, Any] = variables
         self.earlier: Any = earlier
         """The values of the state variables before the step that led to this state."""
 
     @property
     def plane(self) -> View:  # type: ignore[override] # a read-only attribute
-        return self.parts["control"]  # type: ignore[no-any-return] # state variables have no types
+        return self.variables["control"]  # type: ignore[no-any-return] # state variables have no types
 
     @property
     def is_raft(self) -> bool:  # type: ignore[override] # a read-only attribute
@@ -147,12 +147,12 @@ class SearchedState(Queries):
     @property
     def gone(self) -> Container[SegmentId]:  # type: ignore[override] # a read-only attribute
         """The ids of the segments that expired."""
-        return self.parts["gone"]  # type: ignore[no-any-return] # state variables have no types
+        return self.variables["gone"]  # type: ignore[no-any-return] # state variables have no types
 
     def _copies(self, segment_id: SegmentId) -> Copies | None:
         """Return a segment's copies; None if it has none or lies beyond the scope's bound."""
         places = self.layout.places
-        return self.parts[places[segment_id.seq]] if segment_id.seq < len(places) else None
+        return self.variables[places[segment_id.seq]] if segment_id.seq < len(places) else None
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         """Return a segment's log, or None. A scope that models each broker needs `broker`."""
@@ -160,13 +160,13 @@ class SearchedState(Queries):
             assert broker is not None, "here any broker may be the primary"
             return self.copies_by_broker(segment_id).get(broker)
         if not self.layout.places:
-            return self.parts["logs"].get(segment_id)  # type: ignore[no-any-return] # state variables have no types
+            return self.variables["logs"].get(segment_id)  # type: ignore[no-any-return] # state variables have no types
         copies = self._copies(segment_id)
         return None if copies is None else copies.primary
 
     def copies_by_broker(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
-        parts, names = self.parts, self.layout.replicas[segment_id.seq].items()
-        return {each: log for each, name in names if name in parts and (log := parts[name])}
+        variables, names = self.variables, self.layout.replicas[segment_id.seq].items()
+        return {each: log for each, name in names if name in variables and (log := variables[name])}
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
         """Return what the replicas store of a segment, or None if it has no copies."""
@@ -181,7 +181,7 @@ class SearchedState(Queries):
         return self.stored(segment_id) or ()
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
-        for name, new in self.parts.items():
+        for name, new in self.variables.items():
             if isinstance(new, Log) and (old := self.earlier[name]):
                 yield old, new
             elif isinstance(new, Copies) and (old := self.earlier[name]):
@@ -195,27 +195,27 @@ class SearchedState(Queries):
         return (SPARE,)
 
     def fronts(self) -> Iterable[Frontend]:
-        return [self.parts[name] for name in self.layout.frontends if name in self.parts]
+        return [self.variables[name] for name in self.layout.frontends if name in self.variables]
 
     def reader(self) -> Frontend:
-        return self.parts["f1"]  # type: ignore[no-any-return] # state variables have no types
+        return self.variables["f1"]  # type: ignore[no-any-return] # state variables have no types
 
     def batches(self) -> Iterable[Acknowledged]:
         """Return the unexpired acknowledged batches; after a step, only those that it added."""
-        parts = self.parts
+        variables = self.variables
         if self.earlier is not None:  # the records that the step has acknowledged
             return [
                 Acknowledged(segment_id, each.offset, each.offset, (each,))
-                for segment_id, records in parts["past"].items()
+                for segment_id, records in variables["past"].items()
                 for each in records[len(self.earlier["past"].get(segment_id, ())) :]
             ]
-        expired = parts.get("expired", ())
-        slots = (parts[name] for name in self.layout.slots if name not in expired)
+        expired = variables.get("expired", ())
+        slots = (variables[name] for name in self.layout.slots if name not in expired)
         return [each for each in slots if isinstance(each, Acknowledged)]
 
     def batches_by_range(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
         """Return the acknowledged batches by range. Expired ones are added to every range."""
-        slots = [self.parts[name] for name in self.layout.slots]
+        slots = [self.variables[name] for name in self.layout.slots]
         expired = tuple([each for each in slots if isinstance(each, Expired)])  # of the one range
         found: dict[RangeId, tuple[Acknowledged | Expired, ...]] = {}
         for each in slots:
@@ -225,34 +225,36 @@ class SearchedState(Queries):
         return found
 
     def written_ranges(self) -> Iterable[RangeId]:
-        return {each.range_id for each in self.parts["past"]}
+        return {each.range_id for each in self.variables["past"]}
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterable[Record]:
-        return [each for each in acked_in(self.parts["past"], range_id) if each.offset in offsets]
+        return [
+            each for each in acked_in(self.variables["past"], range_id) if each.offset in offsets
+        ]
 
     def expired_end(self, range_id: RangeId) -> int:
-        past = self.parts["past"].items()
+        past = self.variables["past"].items()
         gone = (its for each, its in past if each.range_id == range_id and not self.is_listed(each))
         return max((each.offset + 1 for records in gone for each in records), default=0)
 
     def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
         for batch in self.batches():
             position = position_of(batch.records[0].key, 0)
-            yield batch, _queue_at(self.plane, self.parts["logs"], position)
+            yield batch, _queue_at(self.plane, self.variables["logs"], position)
 
     def changed_queues(self) -> Iterator[tuple[None, Queue, Queue]]:
         """Yield (None, queue before, queue after) for every key, as any may have changed."""
-        old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.parts))
+        old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.variables))
         for position in map(Position, range(listed_ranges(self.plane)[0][1].keyspace_size)):
             yield None, _queue_at(*old, position), _queue_at(*new, position)
 
     def delivered(self) -> Iterable[Delivered]:
         """Return the records that the consumer has received."""
-        return self.parts["consumer"].delivered  # type: ignore[no-any-return] # state variables have no types
+        return self.variables["consumer"].delivered  # type: ignore[no-any-return] # state variables have no types
 
     def cursors(self) -> Iterator[tuple[RangeId, Cursor]]:
         """Yield the range that the consumer's cursor points into, if any, with the cursor."""
-        consumer = self.parts["c1"]
+        consumer = self.variables["c1"]
         sources, cursor = sources_of(self.reader(), consumer.range_id), consumer.cursor
         if isinstance(cursor, Cursor) and cursor.source < len(sources):
             yield sources[cursor.source], cursor
@@ -260,22 +262,22 @@ class SearchedState(Queries):
     def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
-        return ((self.parts["c1"].range_id, self.parts["c1"].promised),)
+        return ((self.variables["c1"].range_id, self.variables["c1"].promised),)
 
     def position(self, key: bytes | None, keyspace_size: int) -> Position:
         return position_of(key, keyspace_size)
 
 
-def model_view_of(model: Model, world: World, rules: Rules) -> ModelView:
+def model_view_of(model: Model, settings: ScopeSettings, rules: Rules) -> ModelView:
     """Return the `ModelView` through which invariants see a scope's states and events."""
-    layout = variable_names(world, rules, model.initial)
-    parts = variables_by_need(world, layout, model.initial)
-    return ModelView(model.steps, parts, partial(SearchedState, layout), event_kinds, events_in)
+    layout = variable_names(settings, rules, model.initial)
+    variables = variables_by_need(settings, layout, model.initial)
+    return ModelView(model.steps, variables, partial(SearchedState, layout), event_kinds, events_in)
 
 
 def with_invariants(
     model: Model,
-    world: World,
+    settings: ScopeSettings,
     rules: Rules,
     names: Collection[str] = (),
     findings: Collection[str] = (),
@@ -286,18 +288,21 @@ def with_invariants(
     violation is tolerated if one of `findings` explains it. A scope with scripted clients also
     keeps its invariants of harm, which are checked on the answers to those clients.
     """
-    source, left_out = model_view_of(model, world, rules), exempt_invariants(model, world, rules)
+    source, left_out = (
+        model_view_of(model, settings, rules),
+        exempt_invariants(model, settings, rules),
+    )
     found = [
         as_search_invariant(source, invariant, findings)
         for name, invariant in all_invariants().items()
         if name in names or not (name in left_out or is_tempting(invariant))
     ]
-    laws = tuple(each for each in found if isinstance(each, Law))
-    step_laws = (each for each in found if isinstance(each, StepLaw))
-    return replace(model, laws=laws, step_laws=(*model.step_laws, *step_laws))
+    invariants = tuple(each for each in found if isinstance(each, Law))
+    step_invariants = (each for each in found if isinstance(each, StepLaw))
+    return replace(model, laws=invariants, step_laws=(*model.step_laws, *step_invariants))
 
 
-def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str]:
+def exempt_invariants(model: Model, settings: ScopeSettings, rules: Rules) -> frozenset[str]:
     """Return the names of the invariants that `idle.toml` excludes from a scope."""
 
     def meets_condition(what: str) -> bool:
@@ -306,18 +311,18 @@ def exempt_invariants(model: Model, world: World, rules: Rules) -> frozenset[str
         found = {
             "mode": rules.is_raft,
             "act": any(name in model.bounds.get(it, "") for it in ("first", "together", "last")),
-            "orders": world.is_calls_only,
-            "part": name in model.initial,
+            "orders": settings.is_calls_only,
+            "variable": name in model.initial,
             "begun": bool(model.initial.get(name)),
             "rule": any(step.rule_name == name for step in model.steps),
         }
         return found[kind] != what.startswith("no ")
 
     return frozenset(
-        law
+        invariant
         for row in _exemptions()
         if all(map(meets_condition, row["where"]))
-        for law in row["laws"]
+        for invariant in row["invariants"]
     )
 
 

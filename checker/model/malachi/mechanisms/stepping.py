@@ -37,7 +37,7 @@ def step(
     `makes` names the kinds of events that the step emits. The invariants about those events are
     checked on the step.
     """
-    places = tuple((reads.index(part), holds) for part, holds in conditions.items())
+    places = tuple((reads.index(variable), holds) for variable, holds in conditions.items())
     conditional = ConditionalRule(rule, len(reads), places, frozenset(makes))
     return Step(name, rule_name, reads, writes, conditional, _guard_for(conditions))
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, fault, step
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     Answered,
@@ -40,7 +40,7 @@ class LogSlot:
     It holds either all copies of one segment, or the primary's log of every segment.
     """
 
-    part: str
+    variable: str
     segment_id: SegmentId | None = None
 
     def takes(self, slot: object) -> bool:
@@ -66,32 +66,40 @@ class LogSlot:
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
-def log_slots(world: World) -> tuple[LogSlot, ...]:
+def log_slots(settings: ScopeSettings) -> tuple[LogSlot, ...]:
     """Return every state variable that holds copies of segments."""
-    if world.is_reshaped:
+    if settings.is_reshaped:
         return (LogSlot("logs"),)
-    return tuple(LogSlot(part, segment_of(seq)) for seq, part in enumerate(world.places))
+    return tuple(LogSlot(variable, segment_of(seq)) for seq, variable in enumerate(settings.places))
 
 
-def primary_logs(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
-    """Return the primary's log of each segment; `stores` are the values of `world.places`."""
-    if world.is_reshaped:
+def primary_logs(settings: ScopeSettings, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
+    """Return the primary's log of each segment; `stores` are the values of `settings.places`."""
+    if settings.is_reshaped:
         return dict(stores[0])
     return {segment_of(seq): held.primary for seq, held in enumerate(stores) if held is not None}
 
 
-def append_steps(world: World, rules: Rules, slot: str) -> Iterator[Step]:
+def append_steps(settings: ScopeSettings, rules: Rules, slot: str) -> Iterator[Step]:
     """Yield the steps in which a batch reaches its segment."""
-    places = log_slots(world)
+    places = log_slots(settings)
     for each in places:
-        parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
-        name = f"{slot} arrives" if world.is_reshaped else f"{slot} reaches {each.part}"
-        yield step(name, "append", parts, parts, append.deliver, {slot: each.takes}, makes=APPEND)
-    for each in places if world.may(FaultKind.SHORTAGE) else ():
-        parts, append = (slot, each.part), _PrimaryAppend(world, rules, slot, each)
-        name = f"{slot} reaches {each.part} alone"
+        variables, append = (slot, each.variable), _PrimaryAppend(settings, rules, slot, each)
+        name = f"{slot} arrives" if settings.is_reshaped else f"{slot} reaches {each.variable}"
+        yield step(
+            name, "append", variables, variables, append.deliver, {slot: each.takes}, makes=APPEND
+        )
+    for each in places if settings.may(FaultKind.SHORTAGE) else ():
+        variables, append = (slot, each.variable), _PrimaryAppend(settings, rules, slot, each)
+        name = f"{slot} reaches {each.variable} alone"
         yield fault(
-            name, "append short", parts, parts, append.store_alone, {slot: each.takes}, makes=APPEND
+            name,
+            "append short",
+            variables,
+            variables,
+            append.store_alone,
+            {slot: each.takes},
+            makes=APPEND,
         )
 
 
@@ -99,7 +107,7 @@ def append_steps(world: World, rules: Rules, slot: str) -> Iterator[Step]:
 class _PrimaryAppend:
     """The rules for a batch that arrives at the primary of its segment."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
     slot: str
     place: LogSlot
@@ -129,7 +137,7 @@ class _PrimaryAppend:
 
     def _no_quorum_outcomes(self, slot: Sent, held: Hashable, copies: Copies) -> Outcomes:
         """Return the outcome in which a batch reaches the primary, but fails without a majority."""
-        where = self.world.segment_name(slot.dispatch.segment_id)
+        where = self.settings.segment_name(slot.dispatch.segment_id)
         label = f"{self.slot} reaches the primary of {where} and no majority"
         return [self._append_outcome(label, slot, NO_QUORUM, held, copies)]
 
@@ -143,9 +151,9 @@ class _PrimaryAppend:
         return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
 
     def _trace_label(self, slot: Sent, reply: Appended | Sealed) -> str:
-        where = self.world.segment_name(slot.dispatch.segment_id)
+        where = self.settings.segment_name(slot.dispatch.segment_id)
         if isinstance(reply, Sealed):
-            if self.world.is_reshaped:
+            if self.settings.is_reshaped:
                 return f"{self.slot} reaches {where}, which is closed at {reply.end_offset}"
             return f"{where} is fenced and refuses {self.slot}"
         return f"{self.slot} reaches {where} and is {stored_at(slot.dispatch, reply.last)}"

@@ -202,7 +202,7 @@ def record_with_key(frontend: str, batch: int, key: str) -> Record:
 
 def position_of(key: bytes | None, _size: int) -> Position:
     """Return a key's position in the keyspace: in these scopes, the key read as an integer."""
-    assert key is not None, "every record of this world has a key"
+    assert key is not None, "every record of this scope has a key"
     return Position(int(key))
 
 
@@ -403,7 +403,7 @@ def spend(left: Counts, count: str) -> Counts:
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class CommandResult:
     """The result of a frontend's call: the commands that it sent, their replies, and its reply."""
 
     heard: tuple[tuple[Command, CommandReply], ...]

@@ -18,7 +18,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     restart_without_journal,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, relabel, step
 from malachi_model.checker.model.malachi.mechanisms.storing import note_append
 from malachi_model.checker.model.malachi.mechanisms.variables import (
@@ -48,7 +48,7 @@ from malachi_model.spec.replies import Appended, Planned
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 
-PARTS = ("f2", "control", "logs", "past", "left")
+VARIABLES = ("f2", "control", "logs", "past", "left")
 NAMES = {"expire": "retention expires", "fail over": "a head fails over"}
 JUDGED = {
     "expire": ("store_drop",),
@@ -80,38 +80,38 @@ Act = Callable[[Topic, Left], Iterable[Outcome]]
 """A change to the topic, such as a roll: returns each possible outcome, with the new `Topic`."""
 
 
-def writer_steps(world: World, rules: Rules) -> Iterator[Step]:
+def writer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield every step that changes the topic while a consumer reads it."""
-    if not world.has_consumer:
+    if not settings.has_consumer:
         return
-    writer = _TopicChanges(world, rules)
-    for rule_name, act in writer.allowed_changes(world.future):
+    writer = _TopicChanges(settings, rules)
+    for rule_name, act in writer.allowed_changes(settings.future):
         name = NAMES.get(rule_name, f"f2 {rule_name}s")
-        yield step(name, rule_name, PARTS, PARTS, act, makes=JUDGED.get(rule_name, ()))
-    if world.future.own:
-        parts = ("f1", "control", "logs", "left")
+        yield step(name, rule_name, VARIABLES, VARIABLES, act, makes=JUDGED.get(rule_name, ()))
+    if settings.future.own:
+        variables = ("f1", "control", "logs", "left")
         change = _LimitedChange("own", writer.reshape_on_reader)
-        yield Step("f1 reshapes", "reshape here", parts, parts, change)
+        yield Step("f1 reshapes", "reshape here", variables, variables, change)
 
 
-def initial_reader_state(world: World, rules: Rules) -> dict[str, Hashable]:
+def initial_reader_state(settings: ScopeSettings, rules: Rules) -> dict[str, Hashable]:
     """Return the initial state of a consumer's scope: two frontends, a topic and the consumer.
 
-    The changes in `world.before` are already applied to the topic.
+    The changes in `settings.before` are already applied to the topic.
     """
-    view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
+    view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, settings.bits), NOW)[0]
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
-    written: tuple[Any, ...] = (front, view, Map(), Map(), world.before)
-    for _, act in _TopicChanges(world, rules).allowed_changes(world.before):
+    written: tuple[Any, ...] = (front, view, Map(), Map(), settings.before)
+    for _, act in _TopicChanges(settings, rules).allowed_changes(settings.before):
         while found := act(*written):
             written = found[0].values
     _, view, logs, _, _ = written
     return {
         "f1": recover_ends(rules, replace(front, view=view), logs),
-        **dict(zip(PARTS, written, strict=True)),
-        "left": world.future,
-        "troubles": world.troubles,
+        **dict(zip(VARIABLES, written, strict=True)),
+        "left": settings.future,
+        "troubles": settings.troubles,
         "c1": Consumer(range_of(0)),
     }
 
@@ -124,9 +124,9 @@ class _LimitedChange:
     """The name of the field of `Left` that counts how often the change may still happen."""
     act: Act
 
-    def __call__(self, *parts: Hashable) -> Outcomes:
+    def __call__(self, *variables: Hashable) -> Outcomes:
         """Make the change and reduce its budget, or return no outcome if the budget is used up."""
-        *topic, left = parts
+        *topic, left = variables
         assert isinstance(left, Left), "it is the last part"
         if not getattr(left, self.count):
             return ()
@@ -138,7 +138,7 @@ class _LimitedChange:
 class _TopicChanges:
     """The rules that change the topic while it is read, such as produce, roll and expire."""
 
-    world: World
+    settings: ScopeSettings
     rules: Rules
 
     def allowed_changes(self, left: Left) -> Iterator[tuple[str, Callable[..., Outcomes]]]:
@@ -246,8 +246,8 @@ class _TopicChanges:
 
     def remake(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Delete the topic with all that it holds, and create it again."""
-        view, calls = self.rules.remake(topic.view, self.world.bits), Recorder(self.rules)
-        for command in (DeleteTopic(TOPIC), CreateTopic(TOPIC, self.world.bits)):
+        view, calls = self.rules.remake(topic.view, self.settings.bits), Recorder(self.rules)
+        for command in (DeleteTopic(TOPIC), CreateTopic(TOPIC, self.settings.bits)):
             calls.add_outer("authority_command", command=command)
         for segment_id in sorted(topic.logs):
             calls.add_outer("store_drop", segment=segment_id)
@@ -287,7 +287,7 @@ class _TopicChanges:
         for range_id, _ in listed_ranges(view):
             listed = listing_in(view, range_id)
             sealed = tuple(each for each, segment in listed if edge_of(segment) is not None)
-            if self.world.is_retention_orderly:
+            if self.settings.is_retention_orderly:
                 yield from self.rules.expirable(sealed)
             elif len(sealed) > 1:
                 yield sealed[-1]

@@ -23,7 +23,10 @@ from malachi_model.checker.model.malachi.invariants.bindings import all_invarian
 from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
 from malachi_model.checker.model.malachi.random.experiments import unexcused_in
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.random.rule_invariants import laws_in_force, rule_verdicts
+from malachi_model.checker.model.malachi.random.rule_invariants import (
+    invariants_in_force,
+    rule_verdicts,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.vnodes import merged
 
@@ -36,11 +39,11 @@ def model_of_run(
     """Return the model of one fixed run, with every invariant that a random run checks.
 
     `rules` are the protocol's functions, with the repairs that are switched on. `tolerance` pairs
-    each known bug (*hole*) with the invariants that a run may violate once it has hit that bug.
+    each known bug with the invariants that a run may violate once it has hit that bug.
     Any known bug excuses the invariants of single rules too, unless it is `forbidden`.
     """
-    known_bugs = frozenset(bug for bug, _invariants in tolerance.holes)
-    stepper = Stepper(replace(script.setup, holes=known_bugs), rules)
+    known_bugs = frozenset(bug for bug, _invariants in tolerance.bugs)
+    stepper = Stepper(replace(script.setup, bugs=known_bugs), rules)
     space = OrderedSpace(script, stepper)
     # If the user has edited the rules, a known bug must not excuse what that edit has caused.
     # `unexcused` names the invariants for which this run would get such a wrong excuse.
@@ -48,7 +51,7 @@ def model_of_run(
     space.add_verdicts(partial(rule_verdicts, script, rules, unexcused, forbidden=forbidden))
     tolerance = tolerance.not_tolerating(unexcused)
     # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
-    in_force = laws_in_force(rules.repairs)
+    in_force = invariants_in_force(rules.repairs)
     of_rules = {name: all_invariants()[name] for name in sorted(in_force)}
     bounds = script.in_words(faults=0)  # the search adds no fault to those in the steps
     return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)

@@ -162,7 +162,7 @@ class _Follower(Player):
 
 def _state_of(player: Player) -> tuple[object, ...]:
     """Return the parts of a player's state by which two runs are compared."""
-    return player.parts, player.history, player.messages, player.broken
+    return player.variables, player.history, player.messages, player.broken
 
 
 def _end_of(run: Script, rules: Rules) -> tuple[object, ...]:

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.common.scopes_file import Table
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, OutOfTimeError
@@ -23,15 +23,15 @@ class Allowed(NamedTuple):
     """A fault as the table names it, and the settings without it."""
 
     word: str
-    without: World
+    without: ScopeSettings
 
 
 def idle_faults(
-    table: Table, world: World, build: Callable[[World], Model], limits: Limits
+    table: Table, settings: ScopeSettings, build: Callable[[ScopeSettings], Model], limits: Limits
 ) -> Iterator[str]:
     """Yield the word of each fault in the table that never happens. Raises OutOfTimeError."""
-    sizes = _sizes_of(build(world), limits)
-    for word, without in _allowed_in(table, world):
+    sizes = _sizes_of(build(settings), limits)
+    for word, without in _allowed_in(table, settings):
         others = _sizes_of(build(without), limits)
         for most in (*SHORT_SEARCHES, None):
             if sizes(most) != others(most):
@@ -63,29 +63,31 @@ def _sizes_of(model: Model, limits: Limits) -> Callable[[int | None], _Size]:
     return size
 
 
-def _allowed_in(table: Table, world: World) -> Iterator[Allowed]:
+def _allowed_in(table: Table, settings: ScopeSettings) -> Iterator[Allowed]:
     """Yield the faults that the table itself names, and not those that it has through `like`."""
     if table.get("faults"):
-        yield Allowed("faults", replace(world, faults=0))
+        yield Allowed("faults", replace(settings, faults=0))
     for word in table.get("kinds", ()):
-        yield Allowed(word, replace(world, kinds=world.kinds - {FaultKind[word.upper()]}))
+        yield Allowed(word, replace(settings, kinds=settings.kinds - {FaultKind[word.upper()]}))
     for name, times in table.get("restarts", {}).items():
         if times:
-            yield Allowed("restarts", replace(world, restarts={**world.restarts, name: 0}))
+            yield Allowed("restarts", replace(settings, restarts={**settings.restarts, name: 0}))
     if table.get("expiries"):
-        yield Allowed("expiries", replace(world, expiries=0))
-    yield from _allowed_beside_a_consumer(table, world)
-    if world.script is not None:
+        yield Allowed("expiries", replace(settings, expiries=0))
+    yield from _allowed_beside_a_consumer(table, settings)
+    if settings.script is not None:
         for word in table.get("script", {}).get("unreliable", ()):
-            others = tuple(each for each in world.script.unreliable if each != word)
-            yield Allowed(word, replace(world, script=replace(world.script, unreliable=others)))
+            others = tuple(each for each in settings.script.unreliable if each != word)
+            yield Allowed(
+                word, replace(settings, script=replace(settings.script, unreliable=others))
+            )
 
 
-def _allowed_beside_a_consumer(table: Table, world: World) -> Iterator[Allowed]:
+def _allowed_beside_a_consumer(table: Table, settings: ScopeSettings) -> Iterator[Allowed]:
     for word, times in table.get("troubles", {}).items():
         if times:
-            yield Allowed(word, replace(world, troubles=replace(world.troubles, **{word: 0})))
+            yield Allowed(word, replace(settings, troubles=replace(settings.troubles, **{word: 0})))
     for word in FAULTS_OF_WRITERS:
         if table.get("future", {}).get(word):
             none: dict[str, Any] = {word: 0}
-            yield Allowed(word, replace(world, future=replace(world.future, **none)))
+            yield Allowed(word, replace(settings, future=replace(settings.future, **none)))

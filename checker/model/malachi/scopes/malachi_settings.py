@@ -16,7 +16,7 @@ from malachi_model.checker.model.common.scopes_file import (
     unknown_words,
 )
 from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
-from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
 
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
@@ -32,7 +32,7 @@ BOUNDS_OF_A_SCRIPT = {
     "roll_at": (0, 999_999),
     "acts": (0, 99),
 }
-BOUNDS_OF_A_WORLD = {
+BOUNDS_OF_SETTINGS = {
     "segments": (1, 99),
     "batches": (1, 99),
     "tries": (1, 99),
@@ -68,8 +68,8 @@ TABLES: Mapping[str, Table] = {
 
 Only scopes with a consumer have these sub-tables.
 """
-OF_A_WORLD: Table = {
-    **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
+OF_SETTINGS: Table = {
+    **{each.name: each.default for each in fields(ScopeSettings) if isinstance(each.default, int)},
     **dict.fromkeys(("like", "retainer", "settles"), ""),
     **{key: [""] for key in ("sweepers", "kinds", "duties", "idle")},
     **{key: [0] for key in ("refreshes", "splits", "budgets")},
@@ -77,7 +77,8 @@ OF_A_WORLD: Table = {
     "batches": [[(0, "")]],
     "reshapes": [[0]],
 }
-"""The settings of `World` that `scopes.toml` may give, each with a sample value of its type.
+"""The settings of `ScopeSettings` that `scopes.toml` may give, each with a sample value of its
+type.
 
 Where the sample is a tuple, the setting may have the type of any of its items.
 """
@@ -103,80 +104,80 @@ def read_entries() -> Mapping[str, Table]:
 
 def malachi_mistakes(entry: Table) -> Iterator[tuple[str, str]]:
     """Yield (offending word, reason) for each mistake in an entry's table `world`."""
-    world = entry.get("world", {})
-    if "script" in world:
-        yield from type_mistakes(world, BESIDE_A_SCRIPT)
-        yield from type_mistakes(world["script"], OF_A_SCRIPT)
-        yield from out_of_bounds("faults", world.get("faults"), *COUNTS)
-        yield from _script_mistakes(Script(**world["script"]), world.get("faults"))
+    settings = entry.get("world", {})
+    if "script" in settings:
+        yield from type_mistakes(settings, BESIDE_A_SCRIPT)
+        yield from type_mistakes(settings["script"], OF_A_SCRIPT)
+        yield from out_of_bounds("faults", settings.get("faults"), *COUNTS)
+        yield from _script_mistakes(Script(**settings["script"]), settings.get("faults"))
         return
-    yield from type_mistakes(world, OF_A_WORLD)
+    yield from type_mistakes(settings, OF_SETTINGS)
     for key, examples in TABLES.items():
-        yield from type_mistakes(world.get(key, {}), examples)
-    restarts = world.get("restarts", {})
+        yield from type_mistakes(settings.get(key, {}), examples)
+    restarts = settings.get("restarts", {})
     yield from type_mistakes(restarts, dict.fromkeys(restarts, 0))
-    for key, value in world.items():
-        yield from out_of_bounds(key, value, *BOUNDS_OF_A_WORLD.get(key, COUNTS))
+    for key, value in settings.items():
+        yield from out_of_bounds(key, value, *BOUNDS_OF_SETTINGS.get(key, COUNTS))
     for key, kind in (("kinds", FaultKind), ("duties", Duty)):
-        named = [str(each).lower() for each in world.get(key, ())]
+        named = [str(each).lower() for each in settings.get(key, ())]
         yield from unknown_words(kind.__name__.lower(), named, [each.name.lower() for each in kind])
 
 
-def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
+def conflicts_in(settings: ScopeSettings) -> Iterator[tuple[str, str]]:
     """Yield each conflict between a scope's settings, as (offending word, reason)."""
-    if len(world.refreshes) != (count := len(world.frontends)):
+    if len(settings.refreshes) != (count := len(settings.frontends)):
         yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
-    if len(world.frontends) > (most := BOUNDS_OF_A_SCRIPT["frontends"][1]):
+    if len(settings.frontends) > (most := BOUNDS_OF_A_SCRIPT["frontends"][1]):
         yield "batches", f"`batches` has a list for each frontend, and there are at most {most}"
-    named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
-    yield from unknown_words("frontend", named, world.frontends)
-    if world.script is None:
-        yield from _feature_conflicts(world)
-        yield from _key_mistakes(world)
-        yield from _range_mistakes(world)
+    named = [*settings.sweepers, *settings.restarts, *filter(None, [settings.retainer])]
+    yield from unknown_words("frontend", named, settings.frontends)
+    if settings.script is None:
+        yield from _feature_conflicts(settings)
+        yield from _key_mistakes(settings)
+        yield from _range_mistakes(settings)
 
 
-def _feature_conflicts(world: World) -> Iterator[tuple[str, str]]:
+def _feature_conflicts(settings: ScopeSettings) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) for each setting that excludes another, or lacks one that it needs."""
     features = {
-        "reshapes": world.is_reshaped,
-        "duties": world.has_brokers,
-        "budgets": world.has_consumer,
-        "like": world.is_calls_only,
+        "reshapes": settings.is_reshaped,
+        "duties": settings.has_brokers,
+        "budgets": settings.has_consumer,
+        "like": settings.is_calls_only,
     }
     chosen = [key for key, is_on in features.items() if is_on]
     if len(chosen) > 1:
         yield chosen[0], f"`{chosen[0]}` and `{chosen[1]}` do not go together"
     for key in TABLES:
-        if getattr(world, key) != getattr(World(), key) and not world.has_consumer:
+        if getattr(settings, key) != getattr(ScopeSettings(), key) and not settings.has_consumer:
             yield key, f"`{key}` needs a consumer: give `future`, and do not empty `budgets`"
-    if world.has_consumer and world.batches:
+    if settings.has_consumer and settings.batches:
         yield "budgets", "with `budgets`, the records come from `future`, and not from `batches`"
-    if not (world.has_consumer or world.frontends):
+    if not (settings.has_consumer or settings.frontends):
         yield "batches", "`batches` needs a list for each frontend, and there has to be one"
-    if world.reads and not world.has_brokers:
+    if settings.reads and not settings.has_brokers:
         yield "reads", "`reads` needs `duties`"
-    for name in sorted(world.restarts.keys() - world.readers):
+    for name in sorted(settings.restarts.keys() - settings.readers):
         yield "restarts", f"{name} cannot restart without a refresh: give it one in `refreshes`"
 
 
-def _key_mistakes(world: World) -> Iterator[tuple[str, str]]:
+def _key_mistakes(settings: ScopeSettings) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) if a record's key is no position of the keyspace, where it must be."""
-    last = (1 << world.bits) - 1
-    if any(key > last for key in (*world.before.keys, *world.future.keys)):
+    last = (1 << settings.bits) - 1
+    if any(key > last for key in (*settings.before.keys, *settings.future.keys)):
         yield "keys", f"`keys` has to be from 0 to {last}: or raise `bits`"
     positions = {str(each) for each in range(last + 1)}
-    if world.is_reshaped and not all(positions.issuperset(each) for each in world.batches):
+    if settings.is_reshaped and not all(positions.issuperset(each) for each in settings.batches):
         yield "batches", f'with `reshapes`, each of `batches` is a key from "0" to "{last}"'
 
 
-def _range_mistakes(world: World) -> Iterator[tuple[str, str]]:
+def _range_mistakes(settings: ScopeSettings) -> Iterator[tuple[str, str]]:
     """Yield (key, reason) for each split or merge of a range that no other one can have made."""
     shapes: dict[str, list[tuple[int, ...]]] = {
-        "splits": [(each,) for each in world.splits],
-        "reshapes": [each for each in world.reshapes if each],
-        "shapes": [*world.before.shapes, *world.future.shapes],
-        "own": [*world.before.own, *world.future.own],
+        "splits": [(each,) for each in settings.splits],
+        "reshapes": [each for each in settings.reshapes if each],
+        "shapes": [*settings.before.shapes, *settings.future.shapes],
+        "own": [*settings.before.own, *settings.future.own],
     }
     last = 2 * (sum(map(len, shapes.values())) - 1)  # each of the others makes at most two ranges
     for key, listed in shapes.items():

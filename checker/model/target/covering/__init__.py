@@ -1,7 +1,7 @@
 """Checks the target protocol in scopes with arbitrary message loss, delay and duplication.
 
-The code calls these scopes *uncut*. They are searched with `search.covering`, which misses no state
-of the system that it is given. This package describes a scope as such a system:
+These scopes are searched with `search.covering`, which misses no state of the system that it is
+given. This package describes a scope as such a system:
 
 - `searching` runs the search and writes the report. Begin there: its docstring lists every
   shortcut, and says which of them are checked only on samples.

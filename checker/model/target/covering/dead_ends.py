@@ -24,14 +24,14 @@ from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.scopes.history_variables import title_of
 from malachi_model.checker.model.target.scopes.scope_runs import (
     IN_RUNS_ONLY,
-    THEN_SERVICE,
+    THEN_LIVENESS,
     played,
     served,
 )
 from malachi_model.checker.search.covering.search import Graph
 from malachi_model.checker.search.covering.system import members
 from malachi_model.checker.search.covering.witnesses import witness
-from malachi_model.checker.search.report import LawReport, Trace
+from malachi_model.checker.search.report import InvariantReport, Trace
 
 _CACHE_IGNORES = ("Random",)  # it draws from a fixed seed
 
@@ -72,7 +72,7 @@ class LivenessSample:
             return None
         # If the run violates an invariant even before the recovery, report that.
         return self.violation_in(replay) or self._shrunk_violation(
-            replay, self._run_with_recovery, THEN_SERVICE
+            replay, self._run_with_recovery, THEN_LIVENESS
         )
 
     def violation_in(self, replay: Replay) -> Trace | None:
@@ -91,8 +91,8 @@ class LivenessSample:
         if name is None:
             return None
         replay = self.replayer.shrunk(replay, lambda shorter: name in play(shorter).broken)
-        law = LawReport(*title_of(invariant_named(name)), "broken")
-        return Trace(self.replayer.model.initial, replay.moves, law, remark=remark)
+        invariant = InvariantReport(*title_of(invariant_named(name)), "broken")
+        return Trace(self.replayer.model.initial, replay.moves, invariant, remark=remark)
 
     def _run(self, replay: Replay) -> Run:
         """Repeat a run in the simulator of the random runs, which checks every invariant."""

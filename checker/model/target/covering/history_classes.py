@@ -36,7 +36,7 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     FAULTS,
     Calls,
     Facts,
-    Judges,
+    ScopeChecker,
     after_vnode_step,
     after_writes,
     ghosts_of,
@@ -81,9 +81,14 @@ class GhostClasses:
     """Numbers the classes of ghosts. Without `is_slim`, each ghost is a class of its own."""
 
     def __init__(
-        self, system: TargetSystem, judges: Judges, goals: Sequence[Condition], *, is_slim: bool
+        self,
+        system: TargetSystem,
+        checker: ScopeChecker,
+        goals: Sequence[Condition],
+        *,
+        is_slim: bool,
     ) -> None:
-        self.system, self.judges, self.is_slim = system, judges, is_slim
+        self.system, self.checker, self.is_slim = system, checker, is_slim
         self.values: list[Ghost] = []
         """For each class, the first ghost that was found, which represents the class."""
         self.summary = cache(self._summarize)
@@ -102,7 +107,7 @@ class GhostClasses:
         first = ghosts_of(system.scope.first.truth)
         # The ghost that the scope's setup has left becomes class 0. No step has led to it, so it is
         # checked as both the start and the end of a step.
-        self._number(Ghost(*first, is_broken=bool(judges.in_ghosts(first, first))))
+        self._number(Ghost(*first, is_broken=bool(checker.in_ghosts(first, first))))
 
     def after(self, ghost: int, note: int) -> int:
         """Return the number of the class after a step, given the number of that step's note."""
@@ -181,7 +186,7 @@ class GhostClasses:
         """Record a step in the history variables, and check its replies and metadata changes."""
         facts, calls, faults, _ = ghost
         if note.offer is not None and isinstance(note.offer.happening, Ask):
-            calls = self.judges.after_ask(facts, calls, note.offer.happening)
+            calls = self.checker.after_ask(facts, calls, note.offer.happening)
         elif note.offer is not None:
             # The step is a fault, whose offer carries the new set of faults that have happened.
             faults = cast("frozenset[int]", note.offer.left)
@@ -191,11 +196,11 @@ class GhostClasses:
         if note.writes:
             facts = after_writes(facts, note.writes)
         if note.listed is not None:
-            facts = after_vnode_step(facts, *note.listed, self.judges.clocks)
+            facts = after_vnode_step(facts, *note.listed, self.checker.clocks)
         before_replies = facts, calls
-        after_replies = self.judges.after_answers(facts, calls, note.responses)
-        violations = self.judges.in_ghosts(before_replies, after_replies)
-        violations = violations or self.judges.in_change(ghost.facts, facts, calls)
+        after_replies = self.checker.after_answers(facts, calls, note.responses)
+        violations = self.checker.in_ghosts(before_replies, after_replies)
+        violations = violations or self.checker.in_change(ghost.facts, facts, calls)
         return Ghost(*after_replies, faults, is_broken=bool(violations))
 
     def _class_of(self, ghost: Ghost) -> Hashable:
@@ -240,7 +245,7 @@ class GhostClasses:
         The count affects only speed, and should rise with every step that changes the ghost.
         """
         facts, history = ghost.facts, ghost.facts.listings[TOPIC]
-        listed = self.judges.truth(facts).listed()
+        listed = self.checker.truth(facts).listed()
         return (
             sum(1 + bool(segment.seal) + segment.moves for segment in listed)
             # An expired segment counts more than it could while it was opened, sealed and moved.

@@ -215,7 +215,7 @@ def _offers_a_move(inventory: Inventory, segment: Segment) -> bool:
 
 def phase_of(facts: Facts, calls: Calls, scope: TargetScope) -> TargetPhase:
     """Return the phase for these history variables: the stored facts and the clients' calls."""
-    truth = scope.judges.truth(facts)
+    truth = scope.checker.truth(facts)
     listed = list(truth.listed())
     sealed = [segment for segment in listed if segment.seal is not None]
     active = frozenset(segment.id for segment in listed if segment.seal is None)

@@ -7,7 +7,7 @@ each node and takes no shortcut. Whatever happens in that replay can really happ
 A state of the plain model (`Parts`) maps the name of each variable to its value. There is a
 variable for each node, and one for each *link*, which holds the messages in flight from one node to
 another. A `Happening` is an event of the plain model: an arrival, a request, a tick or a fault.
-`Judges` checks the invariants, and returns the violations by the invariants' names.
+`ScopeChecker` checks the invariants, and returns the violations by the invariants' names.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.model.target.covering.rounds import SliceEvent
 from malachi_model.checker.model.target.covering.system import TargetSystem
-from malachi_model.checker.model.target.scopes.history_variables import Judges
+from malachi_model.checker.model.target.scopes.history_variables import ScopeChecker
 from malachi_model.checker.model.target.scopes.links import (
     Arrival,
     Happening,
@@ -50,8 +50,8 @@ class Replay(NamedTuple):
 class Replayer:
     """Replays events, and leaves out those that cannot happen or have no effect."""
 
-    def __init__(self, model: Model, system: TargetSystem, judges: Judges) -> None:
-        self.model, self.system, self.judges = model, system, judges
+    def __init__(self, model: Model, system: TargetSystem, checker: ScopeChecker) -> None:
+        self.model, self.system, self.checker = model, system, checker
         self._steps: dict[str | None, list[tuple[Step, NodeRule]]] = {}
         """The model's steps for each link. Those for requests, ticks and faults are under None."""
         for step in model.steps:
@@ -68,7 +68,7 @@ class Replayer:
         """
         state, happenings, moves = self.model.initial, [], list[Move]()
         try:
-            violations = self.judges.in_state(state)
+            violations = self.checker.in_state(state)
             for event in events:
                 if violations:
                     break
@@ -77,8 +77,8 @@ class Replayer:
                     happenings.append(happening)
                     moves.append(move)
                     before, state = state, move.parts
-                    violations = {**self.judges.in_step(None, before, state)}
-                    violations |= self.judges.in_state(state)
+                    violations = {**self.checker.in_step(None, before, state)}
+                    violations |= self.checker.in_state(state)
         except ModelError as error:
             error.run = failed_run(self.model, (taken.label for taken in moves), error)
             raise

@@ -48,8 +48,7 @@ needs a finished search without any alarm, whose assumptions have passed their t
 
 A `State` of the search has a *ghost*, which is the number of a value of the history variables, the
 set of the messages `sent` so far, and a set of possible states for each node. A *goal* is a
-situation that some run has to reach, or else the scope has not tested what it was written for. A
-`Model` calls its invariants *laws*.
+situation that some run has to reach, or else the scope has not tested what it was written for.
 """
 
 from collections import Counter
@@ -82,7 +81,7 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     BUILT_IN,
     SAFETY,
     Invariants,
-    Judges,
+    ScopeChecker,
 )
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_runs import played
@@ -97,7 +96,7 @@ from malachi_model.checker.search.report import (
     BoundReport,
     Felt,
     GoalReport,
-    LawReport,
+    InvariantReport,
     Progress,
     Report,
     Trace,
@@ -164,13 +163,13 @@ class _OutOfWorkError(Exception):
     """A last look for a violation has taken `MOST_SHALLOW_WORK`."""
 
 
-def search_uncut(scope: TargetScope, model: Model, limits: "Limits") -> Report:
+def search_lossy(scope: TargetScope, model: Model, limits: "Limits") -> Report:
     """Search a scope with a lossy network, for the invariants and goals that `model` has.
 
     Each failed shortcut starts a new attempt, until one gives a verdict or reaches a limit.
     """
     # A user's own invariant may read other segments or old metadata, so it gets no slim search.
-    method = Method(is_slim=scope.judges.invariants == BUILT_IN, is_loose=True)
+    method = Method(is_slim=scope.checker.invariants == BUILT_IN, is_loose=True)
     while True:
         attempt = Attempt(scope, model, limits, method)
         try:
@@ -217,25 +216,25 @@ class Attempt:
     def __init__(self, scope: TargetScope, model: Model, limits: "Limits", method: Method) -> None:
         self.scope, self.model, self.limits, self.method = scope, model, limits, method
         self._most_work: int | None = None
-        laws: list[Law | StepLaw] = [*model.laws, *model.step_laws]
-        self.laws = {law.name: law for law in laws}
-        if unknown := self.laws.keys() - _names_of(scope.judges.invariants):
+        invariants: list[Law | StepLaw] = [*model.laws, *model.step_laws]
+        self.invariants = {invariant.name: invariant for invariant in invariants}
+        if unknown := self.invariants.keys() - _names_of(scope.checker.invariants):
             raise ModelError(f"{model.name}: the covering search cannot check {min(unknown)}")
         # The user may have selected some invariants, and only those are in the model.
-        judges = _judges_of_only(self.laws.keys(), scope)
+        checker = _checker_of_only(self.invariants.keys(), scope)
         self.system = system = TargetSystem(
             scope, method.rounds, self._check_limits, is_slim=method.is_slim
         )
         self.nodes = self._node_sets()
         """For each node, the tables of its states and of the steps between them."""
         conditions = [each for goal in model.goals for each in conditions_of(goal)]
-        self.ghosts = GhostClasses(system, judges, conditions, is_slim=method.is_slim)
+        self.ghosts = GhostClasses(system, checker, conditions, is_slim=method.is_slim)
         self.checker = StateChecker(self.ghosts, self.nodes, self._check_limits)
         self.exact = Graph(system, self.nodes, self.ghosts)
         """The graph without over-approximation, in which real runs are constructed."""
         ghosts = LooseGhosts(self.ghosts) if method.is_loose else self.ghosts
         self.search = Search(Graph(system, self.nodes, ghosts, is_wide=method.is_wide))
-        self.replayer = Replayer(model, system, judges)
+        self.replayer = Replayer(model, system, checker)
         self.unreached = {
             goal: GoalFinder(self.checker, conditions_of(goal)) for goal in model.goals
         }
@@ -279,7 +278,7 @@ class Attempt:
     def run(self) -> Trace | None:
         """Search, test the shortcuts' assumptions, and return a counterexample if there is one.
 
-        If this method cannot decide the scope, this raises an error that `search_uncut` handles.
+        If this method cannot decide the scope, this raises an error that `search_lossy` handles.
         """
         visited = []
         for state in self.search:
@@ -358,16 +357,24 @@ class Attempt:
         replay = next((candidate for candidate in replays if candidate.broken), None)
         if replay is None:
             return None
-        law = self.laws[replay.broken[0]]
-        replay = self.replayer.shrunk(replay, lambda shorter: law.name in shorter.broken)
+        checked_invariant = self.invariants[replay.broken[0]]
+        replay = self.replayer.shrunk(
+            replay, lambda shorter: checked_invariant.name in shorter.broken
+        )
         # As a second opinion, the simulator of the random runs has to object to the run too. It
         # does not know the invariants that are passed to the library's `check`.
         run = played(self.scope.wiring, replay.happenings)
-        if law.name in _names_of(SAFETY) and not run.broken:
-            if any(invariant.__name__ == law.name for invariant in OWN.all):
-                raise UndecidedError(f"a violation of {law.name} that a single run does not show")
-            raise InternalError(f"{self.model.name}: the plain network does not break {law.name}")
-        broken = LawReport(law.name, law.clause, law.sentence, "broken")
+        if checked_invariant.name in _names_of(SAFETY) and not run.broken:
+            if any(invariant.__name__ == checked_invariant.name for invariant in OWN.all):
+                raise UndecidedError(
+                    f"a violation of {checked_invariant.name} that a single run does not show"
+                )
+            raise InternalError(
+                f"{self.model.name}: the plain network does not break {checked_invariant.name}"
+            )
+        broken = InvariantReport(
+            checked_invariant.name, checked_invariant.clause, checked_invariant.sentence, "broken"
+        )
         return Trace(self.model.initial, replay.moves, broken)
 
     def _retry_more_exactly(self) -> None:
@@ -423,7 +430,7 @@ class Attempt:
         The invariants that depend on the order of events are checked on the runs to the goals, and
         on the runs to some random states. Liveness is tested from those random states.
         """
-        left_out = _names_of(SAFETY).difference(self.laws)
+        left_out = _names_of(SAFETY).difference(self.invariants)
         sample = LivenessSample(self.exact, self.replayer, left_out)
         for replay in self._runs_to_goals:
             if (trace := sample.violation_in(replay)) is not None:
@@ -480,12 +487,14 @@ class Attempt:
         verdict: Verdict = "unfinished" if trace or stopped_by else "holds"
         # Any other count of cases would depend on the order of the search.
         cases = dict.fromkeys(self._invariants_without_a_case(), 0)
-        laws = {
-            name: LawReport(name, law.clause, law.sentence, verdict, cases.get(name))
-            for name, law in self.laws.items()
+        invariants = {
+            name: InvariantReport(
+                name, invariant.clause, invariant.sentence, verdict, cases.get(name)
+            )
+            for name, invariant in self.invariants.items()
         }
         if trace is not None:
-            laws[trace.law.name] = trace.law
+            invariants[trace.law.name] = trace.law
         # Only these bounds can drop a step. The others are built into the model, so they apply
         # "always". An unfinished search cannot tell whether it would have hit a bound later.
         bound_status: dict[str, Felt] = {}
@@ -500,7 +509,7 @@ class Attempt:
             self.search.transitions,
             self.search.depth,
             self.limits.seconds(),
-            laws=tuple(laws.values()),
+            laws=tuple(invariants.values()),
             goals=tuple(self._goal_reports()),
             dead_rules=(),
             woken_rules=(),
@@ -521,7 +530,7 @@ class Attempt:
 
     def _invariants_without_a_case(self) -> Iterator[str]:
         """Yield the names of the invariants that have had no segment, change or reply to check."""
-        invariants = self.ghosts.judges.invariants
+        invariants = self.ghosts.checker.invariants
         if not self.checker.cases:
             yield from (invariant.__name__ for invariant in invariants.of_segments)
         if not self.ghosts.has_seen_a_change():
@@ -554,14 +563,14 @@ class Attempt:
             yield "health checks"
 
 
-def _judges_of_only(names: Collection[str], scope: TargetScope) -> Judges:
+def _checker_of_only(names: Collection[str], scope: TargetScope) -> ScopeChecker:
     """Return invariant checkers like those of a scope, but for the named invariants only."""
-    given = scope.judges
+    given = scope.checker
     selected = (
         tuple(invariant for invariant in kind if invariant.__name__ in names)
         for kind in astuple(given.invariants)
     )
-    return Judges(scope.layout, Invariants(*selected), given.suspected, given.clocks)
+    return ScopeChecker(scope.layout, Invariants(*selected), given.suspected, given.clocks)
 
 
 def _names_of(invariants: Invariants) -> frozenset[str]:

@@ -150,7 +150,7 @@ class StateChecker:
             zip(self._brokers, map(self._projections.__getitem__, projections), strict=True)
         )
         try:
-            invariants = self.ghosts.judges.invariants.of_segments
+            invariants = self.ghosts.checker.invariants.of_segments
             is_broken = any(invariant(truth, segment) is not None for invariant in invariants)
         except Exception as error:
             if self.ghosts.is_slim:
@@ -180,7 +180,7 @@ class StateChecker:
 
     def _make_checks(self, facts: Facts) -> list[_SegmentCheck]:
         """Return a new check for each segment that is in the metadata."""
-        truth = self.ghosts.judges.truth(facts)
+        truth = self.ghosts.checker.truth(facts)
         return [_SegmentCheck(truth, segment, set()) for segment in truth.listed()]
 
     def _find_projections(

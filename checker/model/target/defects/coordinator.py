@@ -16,7 +16,7 @@ from malachi_model.checker.model.target.defects.seeding import (
 from malachi_model.checker.model.target.invariants import copy_invariants as copies
 from malachi_model.checker.model.target.invariants import cost_invariants as costs
 from malachi_model.checker.model.target.invariants import listing_invariants as listings
-from malachi_model.checker.model.target.invariants import liveness_invariants as service
+from malachi_model.checker.model.target.invariants import liveness_invariants as liveness
 from malachi_model.checker.model.target.invariants import operator_invariants as operators
 from malachi_model.reference.target import closing, coordinator
 from malachi_model.reference.target import messages as m
@@ -64,13 +64,13 @@ def seal_without_a_write_back(node: Coordinator, event: Delivery[m.Fenced]) -> S
     return _seal_at(node, fenced)
 
 
-@seeded(63, Tick, runs.idle_head, service.every_head_is_closed_in_time)
+@seeded(63, Tick, runs.idle_head, liveness.every_head_is_closed_in_time)
 def old_head_stays_open(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-47] A coordinator does not look at the age of an active segment."""
     return misconfigured(coordinator.step, node, event, {"segment_max_age_ms": None})
 
 
-@seeded(64, Tick, runs.no_faults, service.no_segment_is_closed_without_a_cause)
+@seeded(64, Tick, runs.no_faults, liveness.no_segment_is_closed_without_a_cause)
 def every_head_is_closed(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-47] A coordinator takes each active segment that has a record for a full one."""
     return misconfigured(coordinator.step, node, event, {"segment_max_bytes": 1})
@@ -95,13 +95,13 @@ def move_lists_an_unfilled_copy(node: Coordinator, event: Tick) -> Stepped:
     return after, (*sends, *moves)
 
 
-@seeded(66, Tick, runs.sealed_segment_loses_a_disk, service.healing_finishes)
+@seeded(66, Tick, runs.sealed_segment_loses_a_disk, liveness.healing_finishes)
 def healing_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator fills no copy of a sealed segment."""
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.SendTail))
 
 
-@seeded(111, Tick, operator_runs.move_from_the_last_copy, service.healing_finishes)
+@seeded(111, Tick, operator_runs.move_from_the_last_copy, liveness.healing_finishes)
 def unlisted_copy_is_no_source(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator heals only from listed copies, even if none of them is complete."""
     after, sends = coordinator.step(node, event)
@@ -112,14 +112,14 @@ def unlisted_copy_is_no_source(node: Coordinator, event: Tick) -> Stepped:
     )
 
 
-@seeded(112, m.Members, operator_runs.replaced_broker, service.a_retired_broker_is_drained)
+@seeded(112, m.Members, operator_runs.replaced_broker, liveness.a_retired_broker_is_drained)
 def retired_broker_keeps_its_copies(node: Coordinator, event: Delivery[m.Members]) -> Stepped:
     """[TGT-48] A coordinator learns which brokers have joined, but not which are retired."""
     everyone = replace(event.message.membership, retired=frozenset())
     return coordinator.step(node, replace(event, message=m.Members(everyone)))
 
 
-@seeded(113, Tick, operator_runs.lost_transfer, service.healing_finishes)
+@seeded(113, Tick, operator_runs.lost_transfer, liveness.healing_finishes)
 def lost_transfer_is_not_repeated(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A coordinator waits for ever for a copy that it has asked for once."""
     return misconfigured(coordinator.step, node, event, {"healing_patience": 1 << 30})
@@ -180,7 +180,7 @@ def age_counts_from_the_opening(node: Coordinator, event: Tick) -> Stepped:
     return after, (*sends, *expiries)
 
 
-@seeded(68, Tick, runs.use_after_expiry, service.no_record_outlives_its_retention)
+@seeded(68, Tick, runs.use_after_expiry, liveness.no_record_outlives_its_retention)
 def retention_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-50] A coordinator lets no segment expire."""
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.Expire))
@@ -199,7 +199,7 @@ def sweep_deletes_without_a_view(node: Coordinator, event: Tick) -> Stepped:
     return after, (*sends, *removals)
 
 
-@seeded(70, Tick, runs.move_beside_a_short_copy, service.no_orphan_stays_on_a_disk)
+@seeded(70, Tick, runs.move_beside_a_short_copy, liveness.no_orphan_stays_on_a_disk)
 def moved_copy_is_not_swept(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-51] The sweep deletes expired copies, but not those that have moved away."""
 
@@ -239,7 +239,7 @@ def sweep_trusts_old_reports(node: Coordinator, event: Tick) -> Stepped:
     return _sweeping(node, event, was_whole)
 
 
-@seeded(116, Tick, runs.move_beside_a_short_copy, service.no_orphan_stays_on_a_disk)
+@seeded(116, Tick, runs.move_beside_a_short_copy, liveness.no_orphan_stays_on_a_disk)
 def reports_are_not_renewed(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator has no listed copy confirmed after a move, so the sweep waits."""
 
@@ -281,7 +281,7 @@ def expiry_names_no_limits(node: Coordinator, event: Tick) -> Stepped:
 # Healing under load.
 
 
-@seeded(125, Tick, load_runs.busy_healing, service.healing_finishes)
+@seeded(125, Tick, load_runs.busy_healing, liveness.healing_finishes)
 def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A lost transfer counts as under way for as long as later ones keep arriving."""
     ageless = Map(
@@ -291,7 +291,7 @@ def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
     return coordinator.step(replace(node, transfers=ageless), event)
 
 
-@seeded(133, Tick, load_runs.healing_through_a_small_window, service.healing_finishes)
+@seeded(133, Tick, load_runs.healing_through_a_small_window, liveness.healing_finishes)
 def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A lost transfer is tried again only when no new segment waits for the window."""
 
@@ -306,7 +306,7 @@ def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
     return coordinator.step(replace(node, transfers=forgetful), event)
 
 
-@seeded(140, Tick, load_runs.healing_beside_a_busy_topic, service.healing_finishes)
+@seeded(140, Tick, load_runs.healing_beside_a_busy_topic, liveness.healing_finishes)
 def untried_copy_stays_behind(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] The ticks for which a copy has waited count only after its first try."""
     tried = Map(
@@ -316,7 +316,7 @@ def untried_copy_stays_behind(node: Coordinator, event: Tick) -> Stepped:
     return coordinator.step(replace(node, transfers=tried), event)
 
 
-@seeded(143, m.Moved, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+@seeded(143, m.Moved, load_runs.vnode_joins_during_a_grace_period, liveness.healing_finishes)
 def new_vnode_hears_of_no_suspects(node: Coordinator, event: Delivery[m.Moved]) -> Stepped:
     """[TGT-46] A coordinator's first question to a new vnode passes for a tick without suspects."""
     stepped = coordinator.step(node, event)

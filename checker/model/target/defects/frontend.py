@@ -15,7 +15,7 @@ from malachi_model.checker.model.target.defects.seeding import (
 )
 from malachi_model.checker.model.target.invariants import answer_invariants as answers
 from malachi_model.checker.model.target.invariants import copy_invariants as copies
-from malachi_model.checker.model.target.invariants import liveness_invariants as service
+from malachi_model.checker.model.target.invariants import liveness_invariants as liveness
 from malachi_model.checker.model.target.invariants import operator_invariants as operators
 from malachi_model.reference.target import consuming, frontend
 from malachi_model.reference.target import messages as m
@@ -83,7 +83,7 @@ def wrong_argument_is_accepted(node: Frontend, event: Delivery[m.Request]) -> St
     return frontend.step(node, replace(event, message=accepted))
 
 
-@seeded(24, m.Moved, runs.stale_ring, service.every_valid_request_succeeds)
+@seeded(24, m.Moved, runs.stale_ring, liveness.every_valid_request_succeeds)
 def ring_stays_stale(node: Frontend, _event: Delivery[m.Moved]) -> Stepped:
     """[TGT-20] A frontend does not learn of a vnode that has joined."""
     return node, ()
@@ -225,14 +225,14 @@ def skip_is_not_reported(node: Frontend, event: Delivery[m.View | m.Served]) -> 
     return after, tuple(m.Send(to, silenced(message)) for to, message in sends)
 
 
-@seeded(35, Tick, runs.reading_on_limited_links, service.repeated_consumes_make_progress)
+@seeded(35, Tick, runs.reading_on_limited_links, liveness.repeated_consumes_make_progress)
 def consume_begins_again_at_each_tick(node: Frontend, event: Tick) -> Stepped:
     """[TGT-42] At a tick, a consume forgets the records that its cursor has passed."""
     jobs = Map((request, replace(job, page=None)) for request, job in node.jobs.items())
     return frontend.step(replace(node, jobs=jobs), event)
 
 
-@seeded(92, m.Served, client_runs.quiet_half, service.repeated_consumes_make_progress)
+@seeded(92, m.Served, client_runs.quiet_half, liveness.repeated_consumes_make_progress)
 def consume_times_out_despite_progress(node: Frontend, event: Delivery[m.Served]) -> Stepped | None:
     """[TGT-42] The timeout of a consume also counts the ticks in which its cursor has moved."""
     job = _job_of(node, event.message, m.Consume)
@@ -486,7 +486,7 @@ def health_misses_a_new_vnode(node: Frontend, event: Delivery[m.Audited]) -> Ste
     110,
     m.Audited,
     operator_runs.handover_after_a_retirement,
-    service.health_says_yes_once_all_is_healed,
+    liveness.health_says_yes_once_all_is_healed,
 )
 def health_waits_for_a_retired_broker(node: Frontend, event: Delivery[m.Audited]) -> Stepped:
     """[TGT-64] A health check treats retired brokers as if they were not retired."""
@@ -500,19 +500,19 @@ Asking = m.View | m.Absent | m.Fenced | Tick
 """The events at which a produce that has already waited asks for a segment."""
 
 
-@seeded(127, Asking, load_runs.crowd, service.every_valid_request_succeeds)
+@seeded(127, Asking, load_runs.crowd, liveness.every_valid_request_succeeds)
 def producers_hide_their_age(node: Frontend, event: Delivery[m.ToFrontend] | Tick) -> Stepped:
     """[TGT-37] A frontend does not tell the vnode how long a produce has waited."""
     return with_messages(frontend.step(node, event), m.OpenSegment, lambda it: replace(it, ticks=0))
 
 
-@seeded(135, m.Fenced, load_runs.scattered_crowd, service.every_valid_request_succeeds)
+@seeded(135, m.Fenced, load_runs.scattered_crowd, liveness.every_valid_request_succeeds)
 def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
     """[TGT-38] A produce that has waited long asks for the next segment only after the seal."""
     return without(frontend.step(node, event), lambda message: isinstance(message, m.OpenSegment))
 
 
-@seeded(138, m.View, load_runs.crowd_with_a_latecomer, service.every_valid_request_succeeds)
+@seeded(138, m.View, load_runs.crowd_with_a_latecomer, liveness.every_valid_request_succeeds)
 def produce_never_yields(node: Frontend, event: Delivery[m.View]) -> Stepped:
     """[TGT-67] A produce sends its batch at once, although an older one has to go first."""
     return frontend.step(node, replace(event, message=replace(event.message, must_yield=False)))

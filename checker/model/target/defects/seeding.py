@@ -32,7 +32,7 @@ LIGHT_LOAD = Serve(0, (TOPIC,))
 
 @dataclass(frozen=True, slots=True)
 class Arrangement:
-    """A run that is arranged by hand. When it has ended, the faults end and service is judged."""
+    """A run that is arranged by hand. When it has ended, the faults end and liveness is judged."""
 
     layout: Layout
     arrange: Callable[[Stage], None]
@@ -40,10 +40,10 @@ class Arrangement:
     """The liveness phase that follows."""
 
     def play(self, roles: Roles, who: str) -> Run:
-        """Play the run up to its first breach. Raises ModelError if a role misbehaves."""
+        """Play the run up to its first violation. Raises ModelError if a role misbehaves."""
         stage = Stage(self.layout, roles)
         was_due = False
-        # If these roles do not get into the race, the run ends there without a breach.
+        # If these roles do not get into the race, the run ends there without a violation.
         with playing(stage.player, who), suppress(StageError):
             self.arrange(stage)
             was_due = stage.end_faults(self.plan)
@@ -95,7 +95,7 @@ class TargetDefect:
 
     @property
     def clause(self) -> str:
-        """The clause that the role breaks."""
+        """The rule that the role breaks."""
         return statement_in(self.mistake).clause
 
     @property

@@ -15,7 +15,7 @@ from malachi_model.checker.model.target.invariants import answer_invariants as a
 from malachi_model.checker.model.target.invariants import copy_invariants as copies
 from malachi_model.checker.model.target.invariants import cost_invariants as costs
 from malachi_model.checker.model.target.invariants import listing_invariants as listings
-from malachi_model.checker.model.target.invariants import liveness_invariants as service
+from malachi_model.checker.model.target.invariants import liveness_invariants as liveness
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Delivery, Start, Tick
@@ -65,13 +65,13 @@ def restart_fences_nothing(node: Store, _event: Start) -> Stepped | None:
     return None if node.disk.id == store.BLANK else (node, ())
 
 
-@seeded(4, m.CheckDisk | m.Probe, runs.disks_in_turn, service.every_valid_request_succeeds)
+@seeded(4, m.CheckDisk | m.Probe, runs.disks_in_turn, liveness.every_valid_request_succeeds)
 def new_disk_is_not_reported(node: Store, event: Delivery[m.CheckDisk | m.Probe]) -> Stepped:
     """[TGT-24] A store does not tell the vnodes that it has a new disk."""
     return without(store.step(node, event), lambda message: isinstance(message, m.Formatted))
 
 
-@seeded(71, m.Probe, operator_runs.opening_on_lost_disks, service.every_valid_request_succeeds)
+@seeded(71, m.Probe, operator_runs.opening_on_lost_disks, liveness.every_valid_request_succeeds)
 def blank_disk_answers_a_probe(node: Store, event: Delivery[m.Probe]) -> Stepped:
     """[TGT-55] A store with a new disk replies to a probe for the disk that it has replaced."""
     return node, (m.Send(event.sender, m.Present(event.message.disk, event.message.proposal)),)
@@ -186,7 +186,7 @@ def each_batch_sends_all_again(node: Store, event: Delivery[m.Append]) -> Steppe
     return store.step(replace(node, leads=leads), event)
 
 
-@seeded(73, Tick, client_runs.lagging_follower, service.each_copy_of_a_head_catches_up)
+@seeded(73, Tick, client_runs.lagging_follower, liveness.each_copy_of_a_head_catches_up)
 def follower_is_not_reminded(node: Store, _event: Tick) -> Stepped:
     """[TGT-52] The primary waits for ever for the confirmation of records that were lost."""
     return node, ()
@@ -262,7 +262,7 @@ def late_order_lowers_the_watermark(node: Store, event: Delivery[m.Remove]) -> S
     return store.step(replace(node, expired=forgotten), event)
 
 
-@seeded(76, m.Tail, operator_runs.late_tail_after_expiry, service.no_orphan_stays_on_a_disk)
+@seeded(76, m.Tail, operator_runs.late_tail_after_expiry, liveness.no_orphan_stays_on_a_disk)
 def late_tail_revives_a_copy(node: Store, event: Delivery[m.Tail]) -> Stepped:
     """[TGT-53] A store makes a copy of a segment that it knows to have expired."""
     after, sends = store.step(replace(node, expired=Map()), event)
@@ -270,7 +270,7 @@ def late_tail_revives_a_copy(node: Store, event: Delivery[m.Tail]) -> Stepped:
 
 
 @seeded(
-    120, m.Resend, operator_runs.failover_loses_a_large_tail, service.every_valid_request_succeeds
+    120, m.Resend, operator_runs.failover_loses_a_large_tail, liveness.every_valid_request_succeeds
 )
 def lost_tail_is_not_sent_again(node: Store, _event: Delivery[m.Resend]) -> Stepped:
     """[TGT-66] A store sends a large tail only once, even if the receiver says that it is lost."""

@@ -18,7 +18,7 @@ from malachi_model.checker.model.target.defects.seeding import (
 from malachi_model.checker.model.target.invariants import answer_invariants as answers
 from malachi_model.checker.model.target.invariants import cost_invariants as costs
 from malachi_model.checker.model.target.invariants import listing_invariants as listings
-from malachi_model.checker.model.target.invariants import liveness_invariants as service
+from malachi_model.checker.model.target.invariants import liveness_invariants as liveness
 from malachi_model.checker.model.target.invariants import operator_invariants as operators
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import placement, vnode
@@ -237,7 +237,7 @@ def handover_drops_positions(node: Vnode, event: Delivery[m.Handover]) -> Steppe
     return vnode.step(node, replace(event, message=replace(event.message, entries=bare)))
 
 
-@seeded(55, Tick, runs.lost_handover, service.every_valid_request_succeeds)
+@seeded(55, Tick, runs.lost_handover, liveness.every_valid_request_succeeds)
 def handover_is_sent_once(node: Vnode, event: Tick) -> Stepped:
     """[TGT-33] A vnode does not repeat a handover that is not confirmed."""
     return without(vnode.step(node, event), lambda message: isinstance(message, m.Handover))
@@ -256,7 +256,7 @@ def _as_if_answered(node: Vnode, presents: Iterable[m.Present], now: int) -> Ste
 
 
 @seeded(
-    78, m.OpenSegment, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds
+    78, m.OpenSegment, operator_runs.opening_on_dead_brokers, liveness.every_valid_request_succeeds
 )
 def head_opens_without_a_probe(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
     """[TGT-54] A vnode opens an active segment without asking whether its disks are there."""
@@ -265,14 +265,14 @@ def head_opens_without_a_probe(node: Vnode, event: Delivery[m.OpenSegment]) -> S
     return _as_if_answered(after, hoped, event.now) if hoped else None
 
 
-@seeded(79, m.Present, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
+@seeded(79, m.Present, operator_runs.opening_on_dead_brokers, liveness.every_valid_request_succeeds)
 def one_answer_opens_a_head(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
     """[TGT-55] A vnode opens an active segment as soon as one of its disks has replied."""
     proposal = _proposal_for(node, event.message)
     return None if proposal is None else vnode.open_head(node, proposal, event.now)
 
 
-@seeded(80, m.Present, operator_runs.late_answers_to_a_probe, service.every_valid_request_succeeds)
+@seeded(80, m.Present, operator_runs.late_answers_to_a_probe, liveness.every_valid_request_succeeds)
 def answer_to_an_old_probe_counts(node: Vnode, event: Delivery[m.Present]) -> Stepped:
     """[TGT-55] A disk's answer counts for each proposal that has the disk, also for a later one."""
     disk = event.message.disk
@@ -280,7 +280,7 @@ def answer_to_an_old_probe_counts(node: Vnode, event: Delivery[m.Present]) -> St
     return _as_if_answered(node, [m.Present(disk, number) for number in numbers], event.now)
 
 
-@seeded(81, Start, operator_runs.late_answers_to_a_probe, service.every_valid_request_succeeds)
+@seeded(81, Start, operator_runs.late_answers_to_a_probe, liveness.every_valid_request_succeeds)
 def restart_reuses_proposal_numbers(node: Vnode, _event: Start) -> Stepped:
     """[TGT-54] A vnode that restarts numbers its proposals from 0 again."""
     return replace(node, next_proposal=0), ()
@@ -308,14 +308,14 @@ def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped 
     return _with_topic(after, head.id.range_id.topic, lambda it: with_logs(it, opened)), sends
 
 
-@seeded(83, Tick, operator_runs.opening_on_dead_brokers, service.every_valid_request_succeeds)
+@seeded(83, Tick, operator_runs.opening_on_dead_brokers, liveness.every_valid_request_succeeds)
 def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
     """[TGT-56] A vnode waits for ever for the disks of a proposed active segment."""
     after, sends = vnode.step(replace(node, proposals=Map()), event)
     return replace(after, proposals=node.proposals), sends
 
 
-@seeded(121, Tick, operator_runs.racks_miss_their_probes, service.every_valid_request_succeeds)
+@seeded(121, Tick, operator_runs.racks_miss_their_probes, liveness.every_valid_request_succeeds)
 def silent_broker_stays_avoided(node: Vnode, event: Tick) -> Stepped:
     """[TGT-56] A vnode avoids a broker for ever, once it has not replied a proposal."""
     after, sends = vnode.step(node, event)
@@ -405,13 +405,13 @@ def grace_period_is_left_out(node: Vnode, event: Delivery[m.ListTopics]) -> Step
     return misconfigured(vnode.step, node, event, {"grace": 0})
 
 
-@seeded(91, m.ListTopics, operator_runs.long_absence, service.healing_finishes)
+@seeded(91, m.ListTopics, operator_runs.long_absence, liveness.healing_finishes)
 def grace_period_never_ends(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
     """[TGT-60] A vnode counts each suspicion of a broker as the first."""
     return vnode.step(replace(node, absences=Map()), event)
 
 
-@seeded(119, Tick, operator_runs.lost_membership, service.health_says_yes_once_all_is_healed)
+@seeded(119, Tick, operator_runs.lost_membership, liveness.health_says_yes_once_all_is_healed)
 def membership_is_sent_once(node: Vnode, event: Tick) -> Stepped:
     """[TGT-59] A vnode does not repeat the membership to the other vnodes."""
     return without(vnode.step(node, event), lambda message: isinstance(message, m.Members))
@@ -426,13 +426,13 @@ def outdated_expiry_counts(node: Vnode, event: Delivery[m.Expire]) -> Stepped:
     return vnode.step(node, replace(event, message=m.Expire(event.message.segment_id)))
 
 
-@seeded(126, m.OpenSegment, load_runs.crowd, service.every_valid_request_succeeds)
+@seeded(126, m.OpenSegment, load_runs.crowd, liveness.every_valid_request_succeeds)
 def producers_are_served_by_name(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-55] The producers that wait for a segment are answered in the order of their names."""
     return vnode.step(node, replace(event, message=replace(event.message, ticks=0)))
 
 
-@seeded(128, m.Forward, load_runs.retirement_beside_the_dead, service.every_valid_request_succeeds)
+@seeded(128, m.Forward, load_runs.retirement_beside_the_dead, liveness.every_valid_request_succeeds)
 def dead_brokers_count_as_left(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
     """[TGT-58] A vnode counts on suspected brokers when it lets another one retire."""
     trusting = replace(event, message=replace(event.message, suspects=frozenset()))
@@ -440,14 +440,14 @@ def dead_brokers_count_as_left(node: Vnode, event: Delivery[m.Forward]) -> Stepp
     return replace(after, absences=node.absences), sends
 
 
-@seeded(129, m.Forward, load_runs.retirement_of_a_rack, service.every_valid_request_succeeds)
+@seeded(129, m.Forward, load_runs.retirement_of_a_rack, liveness.every_valid_request_succeeds)
 def needed_rack_retires(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
     """[TGT-58] A vnode lets the last broker of a rack retire, although a policy needs the rack."""
     return misconfigured(vnode.step, node, event, {"default_policy": Policy(), "policies": Map()})
 
 
 @seeded(
-    130, m.OpenSegment, load_runs.spare_beside_a_dead_rack, service.every_valid_request_succeeds
+    130, m.OpenSegment, load_runs.spare_beside_a_dead_rack, liveness.every_valid_request_succeeds
 )
 def spare_broker_beats_a_hard_policy(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped | None:
     """[TGT-23] A vnode refuses a segment, rather than take a suspected broker beside a spare."""
@@ -463,7 +463,7 @@ def spare_broker_beats_a_hard_policy(node: Vnode, event: Delivery[m.OpenSegment]
     return node, (m.Send(event.sender, refusal),)
 
 
-@seeded(131, m.OpenSegment, load_runs.frontend_suspects_a_rack, service.the_cluster_comes_to_rest)
+@seeded(131, m.OpenSegment, load_runs.frontend_suspects_a_rack, liveness.the_cluster_comes_to_rest)
 def frontend_keeps_a_follower_away(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-23] A vnode leaves a rack out of a segment because only the frontend suspects it."""
     after, sends = vnode.step(replace(node, avoided=node.avoided | event.message.suspects), event)
@@ -471,7 +471,7 @@ def frontend_keeps_a_follower_away(node: Vnode, event: Delivery[m.OpenSegment]) 
 
 
 @seeded(
-    132, m.OpenSegment, load_runs.coordinators_suspect_a_rack, service.the_cluster_comes_to_rest
+    132, m.OpenSegment, load_runs.coordinators_suspect_a_rack, liveness.the_cluster_comes_to_rest
 )
 def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-23] A vnode puts each new segment on a broker that the coordinators cannot reach."""
@@ -494,7 +494,7 @@ def _without_yielding(stepped: Stepped) -> Stepped:
     return with_messages(stepped, m.View, lambda view: replace(view, must_yield=False))
 
 
-@seeded(136, m.Present, load_runs.crowd_on_unequal_links, service.every_valid_request_succeeds)
+@seeded(136, m.Present, load_runs.crowd_on_unequal_links, liveness.every_valid_request_succeeds)
 def waiting_producers_race(node: Vnode, event: Delivery[m.Present]) -> Stepped:
     """[TGT-67] A vnode lets all waiting producers use a new segment at once, old or young."""
     return _without_yielding(vnode.step(node, event))
@@ -504,7 +504,7 @@ def waiting_producers_race(node: Vnode, event: Delivery[m.Present]) -> Stepped:
     137,
     m.OpenSegment | m.RecordSeal,
     load_runs.crowd_with_a_latecomer,
-    service.every_valid_request_succeeds,
+    liveness.every_valid_request_succeeds,
 )
 def latecomer_overtakes(node: Vnode, event: Delivery[m.OpenSegment | m.RecordSeal]) -> Stepped:
     """[TGT-67] A producer that asks just after a segment has opened need not yield."""
@@ -512,7 +512,7 @@ def latecomer_overtakes(node: Vnode, event: Delivery[m.OpenSegment | m.RecordSea
 
 
 @seeded(
-    139, m.Forward, load_runs.retirement_under_an_unmet_policy, service.a_retired_broker_is_drained
+    139, m.Forward, load_runs.retirement_under_an_unmet_policy, liveness.a_retired_broker_is_drained
 )
 def retirement_skips_an_unmet_policy(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
     """[TGT-58] A vnode lets a whole rack retire, because a policy lacks racks anyway."""
@@ -526,13 +526,13 @@ def retirement_skips_an_unmet_policy(node: Vnode, event: Delivery[m.Forward]) ->
     return misconfigured(vnode.step, node, event, {"policies": met})
 
 
-@seeded(141, m.Handover, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+@seeded(141, m.Handover, load_runs.vnode_joins_during_a_grace_period, liveness.healing_finishes)
 def handover_restarts_the_grace_period(node: Vnode, event: Delivery[m.Handover]) -> Stepped:
     """[TGT-34] A new vnode does not take over for how long each broker has been suspected."""
     return vnode.step(node, replace(event, message=replace(event.message, absences=Map())))
 
 
-@seeded(142, m.ListTopics, load_runs.vnode_joins_during_a_grace_period, service.healing_finishes)
+@seeded(142, m.ListTopics, load_runs.vnode_joins_during_a_grace_period, liveness.healing_finishes)
 def any_question_ends_an_absence(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
     """[TGT-60] A vnode takes a `ListTopics` between two ticks as news that all brokers are back."""
     return vnode.step(node, replace(event, message=replace(event.message, is_between_ticks=False)))

@@ -1,13 +1,13 @@
 """Checks the safety invariants during a run, after every step.
 
-This is runtime verification with history variables. The `Judge` follows the steps of a network, and
-keeps a `Truth`: the state of all disks, every version of the metadata, and every request with its
-reply. No node can see it.
+This is runtime verification with history variables. The `InvariantChecker` follows the steps of a
+network, and keeps a `Truth`: the state of all disks, every version of the metadata, and every
+request with its reply. No node can see it.
 
-To check every invariant after every step would be slow, so the judge checks only what the step has
-touched. For example, when b2 stores a record of t/r0/s0, it checks the invariants about that
+To check every invariant after every step would be slow, so the checker checks only what the step
+has touched. For example, when b2 stores a record of t/r0/s0, it checks the invariants about that
 segment's copies. When a frontend replies to a client, it checks those about that reply. A violation
-is called a `Breach` in the code.
+is called a `Violation` in the code.
 
 A `Played` is one step that has happened: its action, the node that it reached, that node's state
 `before` it, and the messages `sent`. States are immutable, and a role keeps the same object for
@@ -23,7 +23,7 @@ from malachi_model.checker.model.target.invariants.listing_invariants import (
     LISTING_INVARIANTS,
     latest_change,
 )
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.losses import Losses
 from malachi_model.checker.model.target.invariants.message_checker import (
     RunHistory,
@@ -50,10 +50,10 @@ from malachi_model.checker.model.target.invariants.partial_healing import (
 )
 from malachi_model.checker.model.target.invariants.terms import terms_of
 from malachi_model.checker.model.target.invariants.truth import (
-    Breach,
     Call,
     Listing,
     Truth,
+    Violation,
     next_listing,
     with_membership,
     with_new_records,
@@ -80,16 +80,16 @@ SAFETY_INVARIANTS = (
     *ANSWER_INVARIANTS,
     *OPERATOR_INVARIANTS,
 )
-OWN = OwnInvariants(own_invariants, (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS))
+OWN = OwnInvariants(own_invariants, (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS))
 OF_SEGMENTS = (*COPY_INVARIANTS, *OWN.added["segment"])
 OF_CHANGES = (*LISTING_INVARIANTS, *OWN.added["change"])
 OF_ANSWERS = (*ANSWER_INVARIANTS, *OWN.added["call"])
 REPLACEMENTS = OWN.replacing
 
 
-def breaches_of(
+def violations_of(
     invariants: Iterable[Callable[[Truth, Subject], str | None]], truth: Truth, subject: Subject
-) -> Iterator[Breach]:
+) -> Iterator[Violation]:
     """Yield the violations of some invariants, for one segment, change or call.
 
     An invariant that the cluster's revision of the protocol does not guarantee is ignored.
@@ -97,10 +97,10 @@ def breaches_of(
     for invariant in invariants:
         harm = REPLACEMENTS.get(invariant, invariant)(truth, subject)
         if harm is not None and invariant.__name__ not in truth.terms.unpromised:
-            yield Breach(invariant.__name__, harm)
+            yield Violation(invariant.__name__, harm)
 
 
-class Judge:
+class InvariantChecker:
     """Keeps the truth about a network up to date, from its first step on."""
 
     def __init__(self, network: Network, *, judges_messages: bool = False) -> None:
@@ -129,7 +129,7 @@ class Judge:
         self.history = RunHistory(network, self.truth) if judges_messages else None
         """What the guarantees of messages are about. None if they are not checked."""
 
-    def observe(self, played: Played) -> list[Breach]:
+    def observe(self, played: Played) -> list[Violation]:
         """Take note of the step that the network has just taken, and return its violations."""
         if self.network.layout is not self._layout:
             self._stores_installed(played)
@@ -137,11 +137,11 @@ class Judge:
             self._note_request_or_fault(played)
         if played.node is None:
             return []
-        breaches: list[Breach] = []
+        violations: list[Violation] = []
         # A delivery that leaves its node as it was needs no check. A tick always does, because the
         # truth also follows the coordinators' clocks.
         if self.network.nodes[played.node] is not played.before or played.message is None:
-            breaches += self._node_changed(played, played.node)
+            violations += self._node_changed(played, played.node)
         # A reply is checked when it is sent, because a client could get it at once.
         replies = [message for _, message in played.sent if isinstance(message, Response)]
         if len(replies) > 1 and OWN.all:
@@ -151,25 +151,25 @@ class Judge:
             for reply in replies:
                 self._record(reply)
         for reply in replies:
-            breaches += self._answered(reply)
-        if OWN.added["segment"] and not breaches:
-            breaches += self._in_any_segment(played, played.node, replies)
+            violations += self._answered(reply)
+        if OWN.added["segment"] and not violations:
+            violations += self._in_any_segment(played, played.node, replies)
         if self.history is not None:
             self.history.observe(played)
             harms = (each_message_keeps_its_guarantee(self.history, each) for each in played.sent)
             name = each_message_keeps_its_guarantee.__name__
-            false_guarantees = [Breach(name, harm) for harm in harms if harm is not None]
-            breaches += false_guarantees[:1]
-        return breaches
+            false_guarantees = [Violation(name, harm) for harm in harms if harm is not None]
+            violations += false_guarantees[:1]
+        return violations
 
     def _in_any_segment(
         self, played: Played, name: Address, replies: list[Response]
-    ) -> Iterator[Breach]:
+    ) -> Iterator[Violation]:
         """Check the user's invariants of segments as a search does: they may read any segment."""
         node = self.network.nodes[name]
         if replies or (isinstance(node, Store | Vnode) and node is not played.before):
             for segment in self.truth.listed():
-                yield from breaches_of(OWN.added["segment"], self.truth, segment)
+                yield from violations_of(OWN.added["segment"], self.truth, segment)
 
     def _record(self, response: Response) -> Call:
         """Add a reply to its call, and return that call."""
@@ -204,7 +204,7 @@ class Judge:
             for flaws in self._flaws.values():
                 flaws.copies.discard((self.stores[action.broker].disk, action.segment_id))
 
-    def _node_changed(self, played: Played, name: Address) -> Iterator[Breach]:
+    def _node_changed(self, played: Played, name: Address) -> Iterator[Violation]:
         """Update the truth with the new state of the node `name`, and yield the violations."""
         before, after, truth = played.before, self.network.nodes[name], self.truth
         if isinstance(after, Store) and isinstance(before, Store):
@@ -225,7 +225,7 @@ class Judge:
         elif isinstance(after, Coordinator) and isinstance(played.action, Fire):
             truth.latest_clock = max(truth.latest_clock, self.network.clock_of(name))
 
-    def _copies_changed(self, before: Store, after: Store, *, is_loss: bool) -> Iterator[Breach]:
+    def _copies_changed(self, before: Store, after: Store, *, is_loss: bool) -> Iterator[Violation]:
         """Record a store's new records, and check each segment whose copy has changed there.
 
         `is_loss` says that a fault has made the change, and not the store itself.
@@ -244,10 +244,10 @@ class Judge:
             segment = self.truth.topic(segment_id.range_id.topic).segment(segment_id)
             if segment is not None:
                 self._follow_healing(before, after, segment)
-                yield from breaches_of(OF_SEGMENTS, self.truth, segment)
+                yield from violations_of(OF_SEGMENTS, self.truth, segment)
                 if not is_loss and _has_all(before, segment) and not _has_all(after, segment):
                     removal = Removal(before.disk, segment, self.losses)
-                    yield from breaches_of([no_needed_copy_is_removed], self.truth, removal)
+                    yield from violations_of([no_needed_copy_is_removed], self.truth, removal)
 
     def _follow_healing(self, before: Store, after: Store, segment: Segment) -> None:
         """Update `Truth.partly_healed` after a store's step has changed its copy of a segment."""
@@ -256,18 +256,18 @@ class Judge:
             truth, lengths = self.truth, sealed_lengths([segment])
             truth.partly_healed = partly_healed_after(truth.partly_healed, writes, lengths)
 
-    def _brokers_changed(self, vnode: Vnode) -> Iterator[Breach]:
+    def _brokers_changed(self, vnode: Vnode) -> Iterator[Violation]:
         """Record and check a vnode's list of brokers, unless that version is already known."""
         truth, before = self.truth, self.truth.memberships[-1]
         truth.memberships = with_membership(truth.memberships, vnode.membership)
         if truth.memberships[-1] is not before:
             for disk in set(vnode.membership.added) - set(before.added):
                 self.losses.note_joining(disk)
-            yield from breaches_of([the_brokers_change_only_as_an_operator_asked], truth, before)
+            yield from violations_of([the_brokers_change_only_as_an_operator_asked], truth, before)
 
     def _entries_changed(
         self, before: Vnode, after: Vnode, cause: Message | None
-    ) -> Iterator[Breach]:
+    ) -> Iterator[Violation]:
         """Record and check each new version of a topic that the message `cause` made at a vnode."""
         truth = self.truth
         for name in sorted(after.entries):
@@ -281,20 +281,20 @@ class Judge:
             history.append(replace(listing, latest_clock=truth.latest_clock))
             change = latest_change(truth, name)
             assert change is not None
-            yield from breaches_of(OF_CHANGES, truth, change)
+            yield from violations_of(OF_CHANGES, truth, change)
             # `was` is the segment before the change, or None if it has just been opened.
             for was, segment in change.segments:
                 if was is None:
                     self.losses.note_opening(before, segment)
-                yield from breaches_of(OF_SEGMENTS, truth, segment)
+                yield from violations_of(OF_SEGMENTS, truth, segment)
                 relisting = Relisting(segment, self._ruled_out)
-                yield from breaches_of([no_lost_disk_is_listed_after_a_yes], truth, relisting)
+                yield from violations_of([no_lost_disk_is_listed_after_a_yes], truth, relisting)
 
-    def _answered(self, response: Response) -> Iterator[Breach]:
+    def _answered(self, response: Response) -> Iterator[Violation]:
         """Record a frontend's reply to a client, and yield the violations that it causes."""
         truth, call = self.truth, self._record(response)
         before, truth.promised = truth.promised, truth.promised_after(call)
-        yield from breaches_of(OF_ANSWERS, truth, call)
+        yield from violations_of(OF_ANSWERS, truth, call)
         if call.request in self._flaws:
             # The request is a health check.
             yield from self._health_told(call, self._flaws[call.request])
@@ -303,9 +303,9 @@ class Judge:
             for range_id, end in truth.promised.items():
                 if before.get(range_id) != end:
                     for segment in truth.log(range_id).segments[-1:]:
-                        yield from breaches_of(OF_SEGMENTS, truth, segment)
+                        yield from violations_of(OF_SEGMENTS, truth, segment)
 
-    def _health_told(self, call: Call, flaws: Flaws) -> Iterator[Breach]:
+    def _health_told(self, call: Call, flaws: Flaws) -> Iterator[Violation]:
         """Check the reply to a health check. `flaws` is what was wrong when it was requested."""
         if isinstance(call.result, Health) and call.result.is_healed:
             self.losses.note_yes(flaws.losses, flaws.gone.brokers)
@@ -313,7 +313,7 @@ class Judge:
             disks, brokers = self._ruled_out
             self._ruled_out = Gone(disks | flaws.gone.disks, brokers | flaws.gone.brokers)
         checkup = Checkup(call, flaws, self.losses)
-        return breaches_of([an_answer_on_health_is_true], self.truth, checkup)
+        return violations_of([an_answer_on_health_is_true], self.truth, checkup)
 
 
 def _has_all(store: Store, segment: Segment) -> bool:

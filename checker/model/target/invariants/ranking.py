@@ -12,7 +12,7 @@ from malachi_model.checker.model.target.invariants.invariant_checker import OF_A
 from malachi_model.checker.model.target.invariants.operator_invariants import (
     an_answer_on_health_is_true,
 )
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 
 
 class Rank(IntEnum):
@@ -39,7 +39,7 @@ _INVARIANTS: Mapping[Rank, Iterable[Callable[..., str | None]]] = {
         liveness_invariants.repeated_consumes_make_progress,
     ),
     Rank.NEEDLESS_WORK: liveness_invariants.COST_INVARIANTS,
-    Rank.UNFINISHED_WORK: liveness_invariants.SERVICE_INVARIANTS,
+    Rank.UNFINISHED_WORK: liveness_invariants.LIVENESS_INVARIANTS,
 }
 """The first row that has an invariant gives its rank."""
 
@@ -52,6 +52,6 @@ def rank_of(invariant: str) -> Rank:
     return Rank.UNSAFE_STATE
 
 
-def worst_first(breaches: Iterable[Breach]) -> list[Breach]:
+def worst_first(violations: Iterable[Violation]) -> list[Violation]:
     """Sort the violations of one step by their harm."""
-    return sorted(breaches, key=lambda breach: rank_of(breach.invariant))
+    return sorted(violations, key=lambda violation: rank_of(violation.invariant))

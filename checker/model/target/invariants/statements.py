@@ -9,13 +9,13 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from malachi_model.checker.model.target.invariants.invariant_checker import OWN, SAFETY_INVARIANTS
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.message_checker import (
     each_message_keeps_its_guarantee,
 )
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
-    each.__name__: each for each in (*SAFETY_INVARIANTS, *SERVICE_INVARIANTS, *OWN.all)
+    each.__name__: each for each in (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS, *OWN.all)
 }
 """The safety and liveness invariants, by name."""
 ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
@@ -53,5 +53,5 @@ def invariant_named(name: str) -> Callable[..., str | None]:
 
 def statement_of(invariant: str) -> Statement:
     """Return the rule's id and the sentence of an invariant."""
-    clause, sentence = statement_in(invariant_named(invariant))
-    return Statement(clause or "own", sentence or invariant)
+    rule_id, sentence = statement_in(invariant_named(invariant))
+    return Statement(rule_id or "own", sentence or invariant)

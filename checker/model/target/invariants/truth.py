@@ -83,7 +83,7 @@ Copies = frozenset[tuple[Disk, SegmentId]]
 """Some copies, each named by its disk and its segment."""
 
 
-class Breach(NamedTuple):
+class Violation(NamedTuple):
     """An invariant that does not hold, and the harm in words."""
 
     invariant: str

@@ -34,7 +34,7 @@ from typing import TypeVar
 
 from malachi_model.checker.model.target.invariants.batches import is_unavailable
 from malachi_model.checker.model.target.invariants.cost_invariants import RUN_COST_INVARIANTS
-from malachi_model.checker.model.target.invariants.invariant_checker import breaches_of
+from malachi_model.checker.model.target.invariants.invariant_checker import violations_of
 from malachi_model.checker.model.target.invariants.liveness_invariants import (
     AWAITING_HEALING,
     BACKLOG_INVARIANTS,
@@ -138,7 +138,7 @@ KEEP_EVERYTHING = PolicyName("undefined")
 Subject = TypeVar("Subject", bound=Answered | Backlog | Starved | QuietPeriod)
 
 
-class Service:
+class LivenessPhase:
     """Plays a liveness phase, and checks its invariants."""
 
     def __init__(self, player: Player, plan: Serve) -> None:
@@ -183,18 +183,18 @@ class Service:
             self._round(() if self.plan.begins_idle else self._writes())
         self.is_due = self.conditions.are_met()
         if self.is_due:
-            self._demand_service(is_faultless=is_faultless)
+            self._require_liveness(is_faultless=is_faultless)
         elif self.frontends:
             self._read_everything()  # the reads may fail, but must not return a wrong record
         if self.plan.demands_causes:
             adds_faults = self.plan.heals_under_load or self.plan.suspects_a_live_broker
             if is_faultless and not adds_faults:
                 self._demand_causes_of_seals()
-            for breach in breaches_of(RUN_COST_INVARIANTS, self.truth, self.player.played):
-                self.player.fail(breach)
+            for violation in violations_of(RUN_COST_INVARIANTS, self.truth, self.player.played):
+                self.player.fail(violation)
         return self.is_due
 
-    def _demand_service(self, *, is_faultless: bool) -> None:
+    def _require_liveness(self, *, is_faultless: bool) -> None:
         """Play what follows the rounds of recovery if liveness is required, with the options."""
         self._members, self._retired = self.truth.members(), self.truth.retired
         if self.plan.begins_idle:
@@ -208,7 +208,7 @@ class Service:
             self._ask_for_health()
         if self.plan.cuts_off_a_primary and not is_faultless:
             self._get_past_a_primary()
-        self._demand_service_under_load()
+        self._require_liveness_under_load()
         self._read_everything()
         if self.plan.limits_links and self._is_patient:
             for range_id in self._last_ranges():
@@ -222,8 +222,8 @@ class Service:
         checks = [no_segment_is_closed_without_a_cause]
         for name in sorted(self.truth.listings):
             for segment in self.truth.segments_ever(name):
-                for breach in breaches_of(checks, self.truth, segment):
-                    self.player.fail(breach)
+                for violation in violations_of(checks, self.truth, segment):
+                    self.player.fail(violation)
 
     def _writes(self) -> tuple[str, ...]:
         """Return the clients that write in a round in which nobody else asks."""
@@ -346,14 +346,14 @@ class Service:
         self, invariants: Iterable[Callable[[Truth, Subject], str | None]], subject: Subject
     ) -> None:
         """Check some invariants on a subject, and raise BreachError if one is violated."""
-        breaches = list(breaches_of(invariants, self.truth, subject))
-        if not breaches:
+        violations = list(violations_of(invariants, self.truth, subject))
+        if not violations:
             return
         # Before revision 3, an operator could retire the live brokers and leave the dead ones. A
         # violation is excused there if too few brokers are left to open a segment.
         is_excusable = not self.truth.terms.retires_only_spare_brokers
         if not is_excusable or self.conditions.can_open_segments(self.dead):
-            self.player.fail(*breaches)
+            self.player.fail(*violations)
 
     # The work of coordinators.
 
@@ -368,13 +368,13 @@ class Service:
         progress = HealingProgress(truth, backlog.segments)
         other_work = [each for each in BACKLOG_INVARIANTS if each not in AWAITING_HEALING]
         for played in count():
-            if next(breaches_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
+            if next(violations_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
                 return
             if played == deadline_of_healing:
                 break
             # Progress of healing is no reason to put off a seal or an expiry. Such work keeps the
             # first deadline, and leaves this list as soon as its invariant has held once.
-            other_work = [it for it in other_work if any(breaches_of([it], truth, backlog))]
+            other_work = [it for it in other_work if any(violations_of([it], truth, backlog))]
             if played == deadline:
                 self._demand(other_work, backlog)
             if self.plan.adds_a_vnode and played == max(0, grace - JOIN_BEFORE_GRACE_ENDS):
@@ -413,7 +413,7 @@ class Service:
 
     # A busy cluster.
 
-    def _demand_service_under_load(self) -> None:
+    def _require_liveness_under_load(self) -> None:
         """Play those of the plan's options that keep the cluster busy."""
         plan = self.plan
         if not (plan.heals_under_load or plan.serves_a_crowd or plan.suspects_a_live_broker):

@@ -1,13 +1,13 @@
 """Runs a cluster one action at a time, and checks the safety invariants after each action.
 
 Random runs, scripts, saved cases and the explorer all choose their actions differently, and all
-hand them to a `Player`. It stops the run at the first violation, which the code calls a `Breach`.
+hand them to a `Player`. It stops the run at the first violation.
 """
 
 from collections import Counter
 
-from malachi_model.checker.model.target.invariants.invariant_checker import Judge
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.invariant_checker import InvariantChecker
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.races import Races
 from malachi_model.checker.model.target.simulator.actions import Action, Ask
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
@@ -16,8 +16,8 @@ from malachi_model.reference.target.messages import Operation
 from malachi_model.reference.target.values import Address, RequestId
 
 
-class BreachError(Exception):
-    """Ends a run at its first violation. `Player.breaches` has the details."""
+class ViolationError(Exception):
+    """Ends a run at its first violation. `Player.violations` has the details."""
 
 
 class Player:
@@ -27,14 +27,14 @@ class Player:
         self, layout: Layout, roles: Roles = Roles(), *, judges_messages: bool = False
     ) -> None:
         self.network = Network(layout, roles)
-        self.judge = Judge(self.network, judges_messages=judges_messages)
-        self.truth = self.judge.truth
+        self.checker = InvariantChecker(self.network, judges_messages=judges_messages)
+        self.truth = self.checker.truth
         self.races = Races(self.network, self.truth)
-        self.losses = self.judge.losses
+        self.losses = self.checker.losses
         self.played: list[Played] = []
         self.current: Action | None = None
         """The action that was begun last. If a role raises, it is not in `played`."""
-        self.breaches: list[Breach] = []
+        self.violations: list[Violation] = []
         self._numbers: Counter[Address] = Counter()
         """The highest number that each client has given a request."""
 
@@ -46,10 +46,10 @@ class Player:
         self.current = action
         played = self.network.do(action)
         self.played.append(played)
-        breaches = self.judge.observe(played)
+        violations = self.checker.observe(played)
         self.races.observe(played)
-        if breaches:
-            self.fail(*breaches)
+        if violations:
+            self.fail(*violations)
         return played
 
     def next_request(self, client: Address) -> RequestId:
@@ -66,7 +66,7 @@ class Player:
         self.do(Ask(request, frontend, operation))
         return request
 
-    def fail(self, *breaches: Breach) -> None:
+    def fail(self, *violations: Violation) -> None:
         """End the run with these violations, by raising BreachError."""
-        self.breaches += breaches
-        raise BreachError
+        self.violations += violations
+        raise ViolationError

@@ -12,7 +12,7 @@ from dataclasses import fields
 from inspect import unwrap
 from typing import Any
 
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.playing.wording import action_text, step_text
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.model.target.simulator.transport import Network
@@ -35,7 +35,7 @@ def playing(player: Player, who: str) -> Iterator[None]:
     """
     try:
         yield
-    except BreachError:
+    except ViolationError:
         return
     except (KeyboardInterrupt, MemoryError):
         raise

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.model.target.invariants.liveness_invariants import (
     every_valid_request_succeeds,
 )
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.liveness_conditions import Conditions
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.simulator.actions import (
@@ -116,7 +116,7 @@ class Rounds:
             self._deliver_or_lose(next(arrivals))
         if count is None:
             harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
-            self.player.fail(Breach(every_valid_request_succeeds.__name__, harm))
+            self.player.fail(Violation(every_valid_request_succeeds.__name__, harm))
 
     def _arrivals(self) -> Iterator[MessageId]:
         """Yield the message that arrives next, for as long as any is in flight."""

@@ -10,7 +10,7 @@ The safety invariants are checked after every step.
 from collections.abc import Callable, Iterable
 from typing import Any, TypedDict, Unpack
 
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.rounds import MOST_MESSAGES, ROUND_MS
 from malachi_model.checker.model.target.simulator.actions import (
@@ -232,4 +232,4 @@ class Stage:
         """Stop holding messages, and check liveness. Return whether liveness was required."""
         self.held.clear()
         self.script.append(plan)
-        return Service(self.player, plan).play()
+        return LivenessPhase(self.player, plan).play()

@@ -6,8 +6,8 @@ message or a field that a change of the design has added is printed with its raw
 no code here.
 
 The name `m` is the module of the messages, and `acts` that of the simulator's actions. A `Played`
-is an action that has happened, and a `Breach` is a violated invariant. `counted(2, "record")` gives
-`2 records`, and `printable` escapes the characters that a terminal cannot show.
+is an action that has happened, and a `Violation` is a violated invariant. `counted(2, "record")`
+gives `2 records`, and `printable` escapes the characters that a terminal cannot show.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,7 +17,7 @@ from typing import assert_never
 
 from malachi_model.checker.model.target.invariants.harms import cursor_text, offsets_text
 from malachi_model.checker.model.target.invariants.truth import (
-    Breach,
+    Violation,
     disk_name,
     range_name,
     request_name,
@@ -519,14 +519,14 @@ def answers_of(played: Played) -> list[str]:
     ]
 
 
-def run_lines(played: Sequence[Played], breaches: Sequence[Breach] = ()) -> Iterator[str]:
+def run_lines(played: Sequence[Played], violations: Sequence[Violation] = ()) -> Iterator[str]:
     """Yield a numbered line for each step of a run, and then the harm."""
     yield from step_lines([step_text(each) for each in played])
-    yield from harm_lines(played, breaches)
+    yield from harm_lines(played, violations)
 
 
-def harm_lines(played: Sequence[Played], breaches: Sequence[Breach]) -> Iterator[str]:
+def harm_lines(played: Sequence[Played], violations: Sequence[Violation]) -> Iterator[str]:
     """Yield the violations of a run's last step, after the replies that this step sends."""
-    if played and breaches:
+    if played and violations:
         yield from (f"It sends {answer}" for answer in answers_of(played[-1]))
-    yield from (f"This violates {each.invariant}: {printable(each.harm)}." for each in breaches)
+    yield from (f"This violates {each.invariant}: {printable(each.harm)}." for each in violations)

@@ -16,7 +16,7 @@ import itertools
 from collections.abc import Callable
 
 from malachi_model.checker.model.target.playing.added_requests import added_asks
-from malachi_model.checker.model.target.playing.liveness import CLIENTS, Serve, Service
+from malachi_model.checker.model.target.playing.liveness import CLIENTS, LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.rounds import MOST_MESSAGES
 from malachi_model.checker.model.target.random.mixes import HEALING, Dice, Mix, with_later_options
@@ -186,7 +186,7 @@ class Drawer:
         if is_last:
             plan = with_later_options(plan, self.player.truth, self.network.dead)
         self.script.append(plan)
-        self.was_due = Service(self.player, plan).play()
+        self.was_due = LivenessPhase(self.player, plan).play()
 
     def _play_faults(self, steps: int, *, loses_disk: bool) -> None:
         """Play a phase with faults. At its end, only dead brokers and spare nodes are down."""

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from functools import partial
 
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.random.episodes import Episodes
 from malachi_model.checker.model.target.random.mixes import Dice, Mix, with_later_options
@@ -232,7 +232,7 @@ class EpisodeRun:
         )
         plan = with_later_options(plan, self.player.truth, self.network.dead)
         self.script.append(plan)
-        self.was_due = Service(self.player, plan).play()
+        self.was_due = LivenessPhase(self.player, plan).play()
 
     def _lose_brokers_in_turn(self) -> None:
         """Let brokers die or lose their disks, with time for healing after each."""

@@ -15,9 +15,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.ranking import Rank, rank_of
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
 from malachi_model.checker.model.target.random.drawing import Drawer
@@ -66,7 +66,7 @@ class Run:
     @property
     def broken(self) -> frozenset[str]:
         """The names of the invariants that its last step breaks."""
-        return frozenset(breach.invariant for breach in self.player.breaches)
+        return frozenset(violation.invariant for violation in self.player.violations)
 
     @property
     def worst(self) -> frozenset[str]:
@@ -142,7 +142,7 @@ def with_messages_judged(run: Run) -> Run:
     with playing(player, "the run whose messages are judged"):
         for played in run.player.played:
             player.do(played.action)
-    if not player.breaches:
+    if not player.violations:
         return run
     return Run(player, tuple(played.action for played in player.played))
 
@@ -160,7 +160,7 @@ def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
         for line in script:
             taken.append(line)
             if isinstance(line, Serve):
-                was_due = Service(player, line).play()
+                was_due = LivenessPhase(player, line).play()
             elif player.network.is_possible(line):
                 player.do(line)
             else:
@@ -168,7 +168,7 @@ def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
         else:
             return Run(player, tuple(taken), was_due)
     # The script has ended early: at a violation, which `playing` catches, or at an impossible line.
-    if not player.breaches:
+    if not player.violations:
         raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
     return Run(player, tuple(taken), was_due)
 
@@ -198,7 +198,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     faults stays one line, since the phase would fail for any missing delivery alone.
     """
     wanted = keeping or failed.worst
-    liveness = {invariant.__name__ for invariant in SERVICE_INVARIANTS}
+    liveness = {invariant.__name__ for invariant in LIVENESS_INVARIANTS}
     lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
     if failed.broken & liveness:
         lines = failed.lines()
@@ -222,7 +222,7 @@ def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Li
 
     Return the run, and the lines that it has played.
     """
-    network, judges_messages = original.network, original.judge.history is not None
+    network, judges_messages = original.network, original.checker.history is not None
     player = Player(network.layout, network.roles, judges_messages=judges_messages)
     kept: list[Line] = []
     with playing(player, "a shorter form of the run"):
@@ -235,7 +235,7 @@ def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> Non
     for line, message in lines:
         if isinstance(line, Serve):
             kept.append((line, None))
-            Service(player, line).play()
+            LivenessPhase(player, line).play()
             continue
         action: Action | None = line
         if isinstance(line, Deliver | Drop):

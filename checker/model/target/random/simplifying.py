@@ -165,8 +165,8 @@ def simplified(failed: Run, invariant: str | None = None) -> Run:
     if invariant is None:
         with best_effort():
             failed = with_worst_harm(failed)
-    wanted = frozenset({invariant or worst_first(failed.player.breaches)[0].invariant})
-    roles, judges_messages = failed.player.network.roles, failed.player.judge.history is not None
+    wanted = frozenset({invariant or worst_first(failed.player.violations)[0].invariant})
+    roles, judges_messages = failed.player.network.roles, failed.player.checker.history is not None
     budget = MOST_STEPS
 
     def attempt(variant: Variant) -> Run | None:

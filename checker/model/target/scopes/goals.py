@@ -25,7 +25,7 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     FACTS,
     Calls,
     Facts,
-    Judges,
+    ScopeChecker,
 )
 from malachi_model.checker.model.target.scopes.links import Link, link_name
 from malachi_model.checker.model.target.scopes.scope_lines import KINDS, TOPIC, Reader, segment_id
@@ -73,7 +73,7 @@ class AllOf:
 
 
 def goal_of(
-    name: str, lines: Sequence[str], reader: Reader, judges: Judges, initial: Parts
+    name: str, lines: Sequence[str], reader: Reader, checker: ScopeChecker, initial: Parts
 ) -> Goal:
     """Return the goal that some state meets the conditions in all these lines.
 
@@ -81,7 +81,7 @@ def goal_of(
     """
     if not lines:
         raise LineError(name, "is a goal without a condition")
-    conditions = [_condition(line, reader, judges) for line in lines]
+    conditions = [_condition(line, reader, checker) for line in lines]
     for line, condition in zip(lines, conditions, strict=True):
         if not all(each in initial for each in condition.reads):
             # Every node has a variable, but a link that loses all its messages has none.
@@ -111,7 +111,7 @@ def conditions_of(goal: Goal) -> tuple[Condition, ...]:
     return (Condition(goal.reads, goal.reached),)
 
 
-def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa: C901, PLR0911 - one case for each kind
+def _condition(line: str, reader: Reader, checker: ScopeChecker) -> Condition:  # noqa: C901, PLR0911 - one case for each kind
     """Parse one line of a goal. Raises LineError if the line is not a condition."""
     layout = reader.layout
     match line.replace(": ", " ").split():
@@ -120,7 +120,7 @@ def _condition(line: str, reader: Reader, judges: Judges) -> Condition:  # noqa:
         case [sender, "->", to, race]:
             reader.require(line, race, [*RACES, *sorted(KINDS)])
             reads = (FACTS, to, link_name(sender, to))
-            return Condition(reads, partial(_is_about_to_race, race, judges))
+            return Condition(reads, partial(_is_about_to_race, race, checker))
         case [request, "waits"]:
             return Condition((CALLS,), partial(_has_result, request, NO_REPLY))
         case [request, "gets", *words] if words:
@@ -168,9 +168,11 @@ def _is_in_flight(kind: str, link: Link) -> bool:
     return any(type(message).__name__ == kind for message, _ in link)
 
 
-def _is_about_to_race(race: str, judges: Judges, facts: Facts, node: Node, link: Link) -> bool:
+def _is_about_to_race(
+    race: str, checker: ScopeChecker, facts: Facts, node: Node, link: Link
+) -> bool:
     """Whether a message on a link would cause the named race if it reached the node now."""
-    return any(race in races_at(judges.truth(facts), node, message) for message, _ in link)
+    return any(race in races_at(checker.truth(facts), node, message) for message, _ in link)
 
 
 def _has_result(request: str, wanted: str, calls: Calls) -> bool:

@@ -1,8 +1,8 @@
 """Checks the safety invariants in an exhaustive search, with the help of two history variables.
 
 Many invariants are about the past, such as "no acknowledged record is lost". A single run can
-simply remember its past, as `judge.Judge` does, but a search has only the current state. So each
-state gets two *history variables* (or ghost variables), which the roles cannot read:
+simply remember its past, as `judge.InvariantChecker` does, but a search has only the current state.
+So each state gets two *history variables* (or ghost variables), which the roles cannot read:
 
 - `facts` has all versions of the metadata, the records that were written, how far clients were told
   that each range reaches, and which damaged copies healing has rebuilt only in part.
@@ -14,7 +14,7 @@ so the functions here forget each detail that no invariant will ask about.
 
 A `Listing` is one version of a topic's metadata. A `Call` notes in `since` and `until` which
 version was the latest when the request began and ended, and in `promised` how far clients had been
-told that each range reaches. The search's `Model` calls an invariant a *law*, and a state `Parts`.
+told that each range reaches. The search's `Model` calls an invariant a `Law`, and a state `Parts`.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -29,7 +29,7 @@ from malachi_model.checker.model.target.invariants.invariant_checker import (
     OF_CHANGES,
     OF_SEGMENTS,
     OWN,
-    breaches_of,
+    violations_of,
 )
 from malachi_model.checker.model.target.invariants.listing_invariants import (
     LISTING_INVARIANTS,
@@ -203,7 +203,7 @@ def after_vnode_step(
     return replace(facts, listings=listings, joined=joined, memberships=memberships)
 
 
-class Judges:
+class ScopeChecker:
     """Checks the invariants on the states and the replies of one search."""
 
     def __init__(
@@ -270,7 +270,7 @@ class Judges:
             calls = calls.set(call.request, replace(call, since=0, promised=Map(), until=until))
         return facts, calls
 
-    def laws(self) -> tuple[Law, ...]:
+    def state_invariants(self) -> tuple[Law, ...]:
         """Return the invariants of segments and of changes, as invariants of states."""
         # Each kind has its invariants, the variables that they read, and what checks all of them.
         kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
@@ -278,12 +278,12 @@ class Judges:
             (self._after_changes, (FACTS, CALLS), self._of_changes),
         )
         return tuple(
-            Law(*title_of(each), reads, partial(_holds, each.__name__, judge))
-            for invariants, reads, judge in kinds
+            Law(*title_of(each), reads, partial(_holds, each.__name__, check))
+            for invariants, reads, check in kinds
             for each in invariants
         )
 
-    def step_laws(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
+    def step_invariants(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
         """Return the invariants about replies, for the named rules' steps, and `at_changes`."""
         of_changes = tuple(
             StepLaw(*title_of(each), frozenset(), partial(_holds, each.__name__, self.in_step))
@@ -325,8 +325,8 @@ class Judges:
         truth, live = self.truth(facts, calls), frozenset(self.layout.brokers)
         for request in sorted(calls):
             answered = Answered(calls[request], live)
-            for breach in breaches_of([every_valid_request_succeeds], truth, answered):
-                return breach.harm
+            for violation in violations_of([every_valid_request_succeeds], truth, answered):
+                return violation.harm
         return None
 
     def _judge_segments(self, facts: Facts, *stores: Store) -> Harms:
@@ -368,16 +368,18 @@ class Judges:
 
 def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) -> Harms:
     """Check some invariants on each subject, and return the harms by the invariants' names."""
-    return dict(breach for each in subjects for breach in breaches_of(invariants, truth, each))
+    return dict(
+        violation for each in subjects for violation in violations_of(invariants, truth, each)
+    )
 
 
-def _holds(name: str, judge: Callable[..., Harms], *values: object) -> bool:
-    """Whether the invariant `name` is not among the violations that `judge` finds in `values`."""
-    return name not in judge(*values)
+def _holds(name: str, check: Callable[..., Harms], *values: object) -> bool:
+    """Whether the invariant `name` is not among the violations that `check` finds in `values`."""
+    return name not in check(*values)
 
 
 def title_of(invariant: Callable[..., object]) -> tuple[str, str, str]:
     """Return the name, the rule's id and the sentence with which reports show an invariant."""
     # Both come from the docstring. A user's own invariant may cite no rule, or have no docstring.
-    clause, sentence = statement_in(invariant)
-    return invariant.__name__, clause or "own", sentence.partition("\n")[0] or invariant.__name__
+    rule_id, sentence = statement_in(invariant)
+    return invariant.__name__, rule_id or "own", sentence.partition("\n")[0] or invariant.__name__

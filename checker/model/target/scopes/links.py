@@ -29,8 +29,8 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     FACTS,
     Attempt,
     Calls,
-    Judges,
     Listed,
+    ScopeChecker,
     after_store_step,
     after_vnode_step,
 )
@@ -83,7 +83,7 @@ def passed_bound(bounds: Bounds, node: Node) -> str | None:
 
     Only a lossy-network scope has such bounds: on the segments of a range, and on moved replicas.
     """
-    if not (bounds.is_uncut and isinstance(node, Vnode)):
+    if not (bounds.is_lossy and isinstance(node, Vnode)):
         return None
     topics = (entry.topic for entry in node.entries.values())
     logs = [(range_id, log) for topic in topics for range_id, log in topic.logs.items()]
@@ -190,7 +190,7 @@ class Wiring(NamedTuple):
     """What all steps of a search share."""
 
     roles: Roles
-    judges: Judges
+    checker: ScopeChecker
     first: tuple[Action, ...]
     """The run that has built the initial state."""
     peers: Mapping[Address, tuple[Address, ...]]
@@ -297,7 +297,7 @@ def is_possible(node: Node, happening: Happening) -> bool:
 
 def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  # noqa: PLR0911 - one case for each happening
     """Let a node take the step that `transport.Network` would let it take."""
-    roles, now = wiring.roles, wiring.judges.clocks.of_node
+    roles, now = wiring.roles, wiring.checker.clocks.of_node
     match offer.happening:
         case Arrival(sender, to, message):
             return roles.step(node, Delivery(sender, message, now[to]))
@@ -420,11 +420,11 @@ class NodeRule:
             return (after_store_step(facts, before, after),)
         if isinstance(before, Vnode) and isinstance(after, Vnode):
             cause = happening.message if isinstance(happening, Arrival) else None
-            clocks = self.wiring.judges.clocks
+            clocks = self.wiring.checker.clocks
             facts = after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, clocks)
             return (facts, *ghosts[1:])
         calls = ghosts[1]  # The node is a frontend, whose rule has both history variables.
-        return self.wiring.judges.after_answers(facts, calls, reaction.responses)
+        return self.wiring.checker.after_answers(facts, calls, reaction.responses)
 
 
 class AskRule(NodeRule):
@@ -438,15 +438,17 @@ class AskRule(NodeRule):
     def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then facts
         """Return the outcome for the values of the step's variables, if there is one."""
         calls: Calls = offering  # type: ignore[assignment]  # the source is `calls`
-        outcomes, judges = [], self.wiring.judges
+        outcomes, checker = [], self.wiring.checker
         facts = rest[-1]
         # These outcomes are right but for the history variables, which still have their old values.
         inherited = super().__call__(node, offering, *rest)
         for reaction, (label, values) in zip(self.taken(node, offering), inherited, strict=True):
             assert isinstance(reaction.offer.happening, Ask)
             frontend, _old_calls, *links, _old_facts = values
-            begun = judges.after_ask(facts, calls, reaction.offer.happening, reaction.offer.attempt)
-            new_facts, new_calls = judges.after_answers(facts, begun, reaction.responses)
+            begun = checker.after_ask(
+                facts, calls, reaction.offer.happening, reaction.offer.attempt
+            )
+            new_facts, new_calls = checker.after_answers(facts, begun, reaction.responses)
             outcomes.append(Outcome(label, (frontend, new_calls, *links, new_facts)))
         return outcomes
 
@@ -471,6 +473,6 @@ def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Itera
         yield NodeRule(reactions, (FACTS, CALLS)).step(f"{source.step_name}, answering", "answer")
     elif isinstance(node, Store | Vnode):
         # An invariant that is checked in a step sees only the variables of that step.
-        is_checked = isinstance(node, Vnode) and wiring.judges.at_changes
+        is_checked = isinstance(node, Vnode) and wiring.checker.at_changes
         ghosts = (FACTS, CALLS) if is_checked else (FACTS,)
         yield NodeRule(reactions, ghosts).step(f"{source.step_name}, writing", source.rule_name)

@@ -9,12 +9,12 @@ have happened. For example, with the ticks `c1 ticks` and `c1 ticks and suspects
 `c1.ticks` goes from 0 to 2. A variable that offers events to a node in this way is a `Source`, and
 `links` makes the steps from it.
 
-The model is *plain* in that it uses no reduction. A lossy-network scope (`Bounds.is_uncut`) has too
+The model is *plain* in that it uses no reduction. A lossy-network scope (`Bounds.is_lossy`) has too
 many states for that, so the package `covering` searches the same model with the covering search.
 
 An `Offer` is one event that a source has ready, with the source's value after that event. A *free*
 coordinator is one that may tick and restart at any time. A *goal* is a state that the search has to
-reach, and a *law* is an invariant.
+reach.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
@@ -39,7 +39,7 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     Clocks,
     Facts,
     Invariants,
-    Judges,
+    ScopeChecker,
     ghosts_of,
     title_of,
 )
@@ -91,30 +91,30 @@ class TargetScope:
         self.layout = layout_of(bounds)
         self.reader = reader = Reader(self.layout)
         self._client = roles.client
-        if bounds.is_uncut:  # The covering search has to know all requests beforehand.
+        if bounds.is_lossy:  # The covering search has to know all requests beforehand.
             roles = replace(roles, client=bypass)
         self.first = play_first(bounds.first, reader, roles)
-        """The run of the setup lines. Its `breaches` are the violations that ended it, if any."""
+        """The run of the setup lines. Its `violations` are the violations that ended it, if any."""
         reader.retries = bounds.client_retries
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")
         self.faults: list[Fault] = self._read(bounds.faults, Fault, "fault")
         ticking = {tick.node for tick in self.ticks}
-        self.free = [it for it in self.layout.coordinators if bounds.is_uncut and it not in ticking]
+        self.free = [it for it in self.layout.coordinators if bounds.is_lossy and it not in ticking]
         """The coordinators that tick and restart any number of times."""
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
-        self.judges = Judges(self.layout, invariants, self._suspected(), self._clocks())
+        self.checker = ScopeChecker(self.layout, invariants, self._suspected(), self._clocks())
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
         """All requests, with those of the setup."""
         self.wiring = Wiring(
-            roles, self.judges, first, peers, lost, bounds, is_fair=bounds.must_succeed
+            roles, self.checker, first, peers, lost, bounds, is_fair=bounds.must_succeed
         )
         self.nodes = dict(self.first.network.nodes)
         """The initial state of each node."""
         self.nodes |= {name: dead(self.nodes[name]) for name in self.first.network.stopped}
-        self._check_uncut_lines()
+        self._check_lossy_lines()
 
     def needs_client(self) -> bool:
         """Whether the client, which a covering search leaves out, changes or retries a request."""
@@ -146,11 +146,11 @@ class TargetScope:
         # A coordinator may also have ticked in the setup, before its clock was set back.
         return Clocks(of_node, latest=max([self.first.truth.latest_clock, *at_ticks]))
 
-    def _check_uncut_lines(self) -> None:
+    def _check_lossy_lines(self) -> None:
         """Raise LineError if the setup exceeds a bound, or if a line cannot be searched.
 
         A fault or a goal cannot be about the state of a coordinator that may tick and restart at
-        any time. Only a lossy-network (*uncut*) scope has such bounds and such coordinators, so any
+        any time. Only a lossy-network scope has such bounds and such coordinators, so any
         other scope passes.
         """
         for node in self.nodes.values():
@@ -181,7 +181,7 @@ class TargetScope:
 
     def model(self, name: str) -> Model:
         """Return the model to search. If the setup violates an invariant, it has only that run."""
-        if self.first.breaches:
+        if self.first.violations:
             labels = [wording.step_text(each) for each in self.first.played]
             return model_of_run(name, Run(self.first, self.wiring.first), labels)
         initial, nodes = self._initial(), self.first.network.nodes
@@ -200,11 +200,11 @@ class TargetScope:
             name,
             initial,
             steps,
-            laws=self.judges.laws(),
+            laws=self.checker.state_invariants(),
             # Only the steps of these two rules can send a reply to a client.
-            step_laws=self.judges.step_laws(rule_names & {"ask", "answer"}),
+            step_laws=self.checker.step_invariants(rule_names & {"ask", "answer"}),
             goals=tuple(
-                goal_of(goal, lines, self.reader, self.judges, initial)
+                goal_of(goal, lines, self.reader, self.checker, initial)
                 for goal, lines in self.bounds.goals.items()
             ),
             bounds=_in_words(self.bounds, self.free),
@@ -330,7 +330,7 @@ class TargetScope:
 
     def _have_all_succeeded(self, facts: Facts, calls: Calls) -> bool:
         are_made = all(each.request in calls for each in self.requests)
-        return are_made and self.judges.unserved(facts, calls) is None
+        return are_made and self.checker.unserved(facts, calls) is None
 
 
 def _peers(
@@ -392,7 +392,7 @@ def _in_words(bounds: Bounds, free: Sequence[Address]) -> dict[str, str]:
             f"retries of each request: {bounds.client_retries}; timeouts: {bounds.client_timeouts};"
             f" restarts: {bounds.client_restarts}"
         )
-    if bounds.is_uncut:
+    if bounds.is_lossy:
         words["most_segments"] = f"segments for each range: {bounds.most_segments}"
         words["most_moves"] = f"replaced replicas: {bounds.most_moves}"
     return words

@@ -9,7 +9,7 @@ request then succeeds, the run shows no bug, and the scope is undecided.
 from contextlib import suppress
 from dataclasses import replace
 
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.scopes.history_variables import ghosts_of
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_lines import any_matches
@@ -40,9 +40,12 @@ def excusing_missing_ticks(scope: TargetScope, model: Model, report: Report) -> 
     with blaming_rules(lambda: FailedRun(model.name, labels)):
         if not _succeeds_with_more_ticks(scope, run_of(model, trace).player):
             return report
-    laws = (replace(law, verdict="unfinished") if law == trace.law else law for law in report.laws)
+    invariants = (
+        replace(invariant, verdict="unfinished") if invariant == trace.law else invariant
+        for invariant in report.laws
+    )
     goals = (*report.goals, GoalReport(RETRY_GOAL, reached=False))
-    return replace(report, trace=None, laws=tuple(laws), goals=goals)
+    return replace(report, trace=None, laws=tuple(invariants), goals=goals)
 
 
 def _succeeds_with_more_ticks(scope: TargetScope, player: Player) -> bool:
@@ -51,7 +54,7 @@ def _succeeds_with_more_ticks(scope: TargetScope, player: Player) -> bool:
     dead = frozenset(broker for broker in scope.layout.brokers if broker in network.dead)
     running = [node for node in network.nodes if node not in network.stopped]
     last_step = len(player.played) + MOST_STEPS
-    with suppress(BreachError):
+    with suppress(ViolationError):
         while len(player.played) < last_step and any(
             call.result is None for call in calls.values()
         ):
@@ -62,4 +65,4 @@ def _succeeds_with_more_ticks(scope: TargetScope, player: Player) -> bool:
             else:
                 for node in running:
                     player.do(Fire(node, dead))
-    return not player.breaches and scope.judges.unserved(*ghosts_of(player.truth)) is None
+    return not player.violations and scope.checker.unserved(*ghosts_of(player.truth)) is None

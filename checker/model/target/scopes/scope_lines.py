@@ -18,7 +18,7 @@ from typing import NamedTuple, get_args
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.target.formats.codecs import BRIEF
 from malachi_model.checker.model.target.invariants.truth import request_name
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.playing.wording import action_text, step_text
 from malachi_model.checker.model.target.scopes.bounds import Bounds, LineError
 from malachi_model.checker.model.target.simulator.actions import (
@@ -454,9 +454,9 @@ def play_first(lines: Sequence[str], reader: Reader, roles: Roles) -> Player:
     """
     parsed = [first_line(line, reader) for line in lines]
     player = Player(reader.layout, roles)
-    # A violation only ends the run, and stays in `player.breaches`. An error of a role is raised,
+    # A violation only ends the run, and stays in `player.violations`. An error of a role is raised,
     # together with the steps that led to it.
-    with suppress(BreachError), blaming_rules(lambda: _run_so_far(player)):
+    with suppress(ViolationError), blaming_rules(lambda: _run_so_far(player)):
         for line, (action, late, lost) in zip(lines, parsed, strict=True):
             if not player.network.is_possible(action):
                 raise LineError(line, "cannot happen at that point")
@@ -487,10 +487,10 @@ def _run_so_far(player: Player) -> FailedRun:
 
 def first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
     """Return the action of a line of `first`, and the patterns of its late and lost messages."""
-    action, *clauses = line.split(";")
+    action, *rule_ids = line.split(";")
     patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
-    for clause in clauses:
-        fate, _, texts = clause.strip().partition(": ")
+    for rule_id in rule_ids:
+        fate, _, texts = rule_id.strip().partition(": ")
         reader.require(line, fate, list(patterns))
         patterns[fate] += [reader.pattern(text) for text in texts.split(",")]
     return reader.action(action), patterns["late"], patterns["lost"]

@@ -7,7 +7,7 @@ event behind each step of a trace, and replays those events after the scope's se
 In the other direction, `model_of_run` wraps a failed random run as a model with a single path, so
 that `check` can report it like the counterexample of any search.
 
-A scope's `Wiring` has its roles, its invariant checkers (`judges`), and the actions of its setup
+A scope's `Wiring` has its roles, its invariant checker, and the actions of its setup
 (`first`). A `Happening` is an event of the search: an arrival, a request, a tick or a fault. Each
 step of a scope's model has a `NodeRule`, except in a model from `model_of_run`, whose only step has
 a `FailedRunRule`.
@@ -23,7 +23,7 @@ from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.invariants.statements import invariant_named
 from malachi_model.checker.model.target.invariants.truth import segment_name
 from malachi_model.checker.model.target.playing import wording
-from malachi_model.checker.model.target.playing.player import BreachError, Player
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.random.random_runs import Run, serve_after
 from malachi_model.checker.model.target.scopes.history_variables import (
     CALLS,
@@ -40,7 +40,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 PLAYED = "steps played"
 """The only variable of a model that has one run."""
-THEN_SERVICE = "Then the faults end, and the cluster has to serve and to heal."
+THEN_LIVENESS = "Then the faults end, and the cluster has to serve and to heal."
 """The remark of a counterexample that leads to a dead end."""
 IN_RUNS_ONLY = "This invariant is checked in a sample of the scope's runs, not in every state."
 """The remark of a counterexample that only the invariants of a single run can see."""
@@ -67,13 +67,13 @@ class FailedRunRule:
 def model_of_run(name: str, run: Run, labels: list[str]) -> Model:
     """Return a failed run as a model, so that it is reported like any other counterexample."""
     rule = FailedRunRule(run, labels)
-    broken = dict.fromkeys(breach.invariant for breach in worst_first(run.player.breaches))
-    laws = tuple(
+    broken = dict.fromkeys(violation.invariant for violation in worst_first(run.player.violations))
+    invariants = tuple(
         # Each of these invariants holds until the last step, and fails there.
         Law(*title_of(invariant_named(each)), (PLAYED,), rule.is_going_on)
         for each in broken
     )
-    return Model(name, {PLAYED: 0}, (Step("play", "play", (PLAYED,), (PLAYED,), rule),), laws)
+    return Model(name, {PLAYED: 0}, (Step("play", "play", (PLAYED,), (PLAYED,), rule),), invariants)
 
 
 def run_of(model: Model, trace: Trace) -> Run:
@@ -82,7 +82,7 @@ def run_of(model: Model, trace: Trace) -> Run:
     if isinstance(rule, FailedRunRule):
         return rule.run
     run = played(_wiring_of(model), _happenings(model, trace))
-    return served(run) if trace.remark == THEN_SERVICE else run
+    return served(run) if trace.remark == THEN_LIVENESS else run
 
 
 def served(run: Run) -> Run:
@@ -98,13 +98,13 @@ def served(run: Run) -> Run:
 def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
     """Play a scope's setup and then these events, up to the first violation."""
     left = list(happenings)
-    player = Player(wiring.judges.layout, wiring.roles)
-    with suppress(BreachError):
+    player = Player(wiring.checker.layout, wiring.roles)
+    with suppress(ViolationError):
         for action in wiring.first:
             player.do(action)
         while left:
             happening = left.pop(0)
-            if wiring.bounds.is_uncut and isinstance(happening, Arrival):
+            if wiring.bounds.is_lossy and isinstance(happening, Arrival):
                 # In a lossy network, a message stays in flight if the run delivers it again later.
                 happening = happening._replace(is_repeated=happening in left)
             if isinstance(happening, Ask):
@@ -159,18 +159,18 @@ def _action_for(happening: Happening, player: Player) -> Action:
 
 def harm_of(model: Model, trace: Trace) -> str:
     """Say in words what breaks the invariant at the end of a counterexample."""
-    is_of_a_run = trace.remark in {THEN_SERVICE, IN_RUNS_ONLY}
+    is_of_a_run = trace.remark in {THEN_LIVENESS, IN_RUNS_ONLY}
     if is_of_a_run or isinstance(model.steps[0].rule, FailedRunRule):
-        return dict(run_of(model, trace).player.breaches)[trace.law.name]
-    judges = _wiring_of(model).judges
+        return dict(run_of(model, trace).player.violations)[trace.law.name]
+    checker = _wiring_of(model).checker
     states: list[Mapping[str, Any]] = [trace.initial, *(move.parts for move in trace.moves)]
     last = states[-1]
     before = states[-2] if trace.moves else last
-    harms = {**judges.in_state(last), **judges.in_step(None, before, last)}
+    harms = {**checker.in_state(last), **checker.in_step(None, before, last)}
     if trace.law.name in harms:
         return harms[trace.law.name]
     # No safety invariant has that name, so the counterexample is about liveness.
-    harm = str(judges.unserved(last[FACTS], last[CALLS]))
+    harm = str(checker.unserved(last[FACTS], last[CALLS]))
     is_waiting = any(call.result is None for call in last[CALLS].values())
     # A `Harm` is a string that also knows which request it is about. The longer text keeps that.
     return Harm(f"{harm}; {NO_TICK_LEFT}", subject_of(harm)) if is_waiting else harm

@@ -88,7 +88,7 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
     if own.get("faults") and not bounds.most_faults:
         raise error_at(name, "most_faults", "no fault can happen: raise `most_faults`")
     for key in ("client_retries", "client_timeouts", "client_restarts"):
-        if bounds.is_uncut and table.get(key):
+        if bounds.is_lossy and table.get(key):
             reason = "the covering search cannot run the client: remove `most_segments`"
             raise error_at(name, key, reason)
     for key, reason in _network_conflicts(bounds, own):
@@ -101,7 +101,7 @@ def _network_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
         yield "racks", f"`racks` needs a name for each of the {bounds.brokers} `brokers`"
     if bounds.min_domains is not None and not bounds.racks:
         yield "min_domains", "`min_domains` counts racks: give each broker one in `racks`"
-    if not bounds.is_uncut:
+    if not bounds.is_lossy:
         for key in ("most_moves", "service_samples"):
             if key in own:
                 yield key, f"`{key}` is for the covering search: set `most_segments` and `repeats`"

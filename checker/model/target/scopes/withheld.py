@@ -84,7 +84,9 @@ def guarded(invariant: Callable[..., str | None]) -> Callable[..., str | None]:
 
 
 def visible_calls(calls: Mapping[RequestId, Call], subject: object) -> dict[RequestId, Call]:
-    """Return the calls without the fields that `Judges.after_answers` erases from earlier ones."""
+    """Return the calls without the fields that `ScopeChecker.after_answers` erases from
+    earlier ones.
+    """
     visible = dict(calls.items())
     for request, call in calls.items():
         if call.result is not None and call is not subject:

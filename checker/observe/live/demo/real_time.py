@@ -24,7 +24,7 @@ from malachi_model.checker.model.malachi.cluster import (
 from malachi_model.checker.model.malachi.cluster.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.model.malachi.cluster.consuming import read_copy
 from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
-from malachi_model.checker.model.malachi.cluster.stepping import initial_parts
+from malachi_model.checker.model.malachi.cluster.stepping import initial_variables
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.live.clock import monotonic
@@ -94,7 +94,7 @@ class RunningCluster(Cluster):
         retention_ms: int | None = None,
         setup: Setup = SETUP,
     ) -> None:
-        super().__init__(setup, rules, initial_parts(setup)[:-1])
+        super().__init__(setup, rules, initial_variables(setup)[:-1])
         self._random = Random(seed)  # noqa: S311 - delays are no secret
         self._roll_ms, self._retention_ms = roll_ms, retention_ms
         self._began, self._serials = monotonic(), count()

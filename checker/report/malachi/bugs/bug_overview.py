@@ -1,4 +1,6 @@
-"""The text of `findings`: the overview of Malachi's bugs, the plan of repairs, and each hole."""
+"""The text of `findings`: the overview of Malachi's bugs, the plan of repairs,
+and each protocol bug.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
@@ -8,8 +10,8 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     FIRST,
     FIXED,
-    HOLES,
     NOT_FIRST,
+    RANKED_PROTOCOL_BUGS,
     Bug,
     source_of,
 )
@@ -20,7 +22,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     earlier_fixes,
     planned_repairs,
 )
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS, Assumption
@@ -46,11 +48,11 @@ LEGEND = (
     " nodes showed a segment with two of its three replicas, but no loss."
 )
 NO_REPAIR = "We know no complete fix."
-SUBJECTS: Mapping[str, Bug | Hole] = {
+SUBJECTS: Mapping[str, Bug | ProtocolBug] = {
     **BUGS,
-    **{it.name: it for it in HOLES if it.name not in BUGS},
+    **{it.name: it for it in RANKED_PROTOCOL_BUGS if it.name not in BUGS},
 }
-"""Malachi's bugs and then the other holes, by name."""
+"""Malachi's bugs and then the other protocol bugs, by name."""
 NEW_COMMANDS = (
     "A repair that changes `Metadata` changes a Raft state machine, so it needs a new machine"
     " version."
@@ -65,11 +67,11 @@ def assumed_findings() -> dict[str, Assumption]:
 
 def bug_count_sentence() -> str:
     """Return a sentence that counts Malachi's bugs."""
-    holes = sum(each.hole is not None for each in BUGS.values())
+    flaws = sum(each.protocol_bug is not None for each in BUGS.values())
     hiding = sum(each.hides for each in BUGS.values())
     unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
     return (
-        f"The Malachi source that we read has {len(BUGS)} known bugs: {holes} are design flaws,"
+        f"The Malachi source that we read has {len(BUGS)} known bugs: {flaws} are design flaws,"
         f" {hiding} can lose or hide records, {unrepaired} have no repair."
     )
 
@@ -150,7 +152,9 @@ def place_in_words(place: str) -> str:
 
 
 def model_commands(bug: Bug) -> list[str]:
-    """Return the commands that show the model's runs of a bug that is no hole, if it has any."""
+    """Return the commands that show the model's runs of a bug that is no protocol bug,
+    if it has any.
+    """
     commands = [f"check {each}:callers=today" for each in bug.scripts]
     if bug.finding or bug.model_run:
         commands.append(f"findings {bug.finding or bug.name}")
@@ -188,16 +192,18 @@ def _code_list(names: Iterable[str]) -> str:
 
 def _facts_of_bug(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe one of Malachi's bugs, by heading."""
-    hole = bug.hole
+    protocol_bug = bug.protocol_bug
     places = [f"{line_in_words(bug, place)}: {fault}" for place, fault in bug.places.items()]
     where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
     commands = ", ".join(model_commands(bug))
     facts = {
-        "What happens": hole.way if hole else "",
+        "What happens": protocol_bug.way if protocol_bug else "",
         "A user sees": bug.seen_as,
         "Trigger": bug.needs,
         **{f"Step {number}": text for number, text in enumerate(bug.steps, 1)},
-        "How likely": f"{hole.likelihood.capitalize()}: {hole.because}." if hole else "",
+        "How likely": f"{protocol_bug.likelihood.capitalize()}: {protocol_bug.because}."
+        if protocol_bug
+        else "",
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
         "Fix A": where + smallest_fix(bug),
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
@@ -211,8 +217,10 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
     return {heading: text for heading, text in facts.items() if text}
 
 
-def facts_of(subject: Bug | Hole) -> dict[str, str]:
-    """Return the paragraphs that describe a bug or a hole, keyed by their headings."""
+def facts_of(subject: Bug | ProtocolBug) -> dict[str, str]:
+    """Return the paragraphs that describe a bug of Malachi or of the protocol,
+    keyed by their headings.
+    """
     if isinstance(subject, Bug):
         return _facts_of_bug(subject)
     return {
@@ -223,22 +231,23 @@ def facts_of(subject: Bug | Hole) -> dict[str, str]:
     }
 
 
-def finding_lines(subject: Bug | Hole) -> dict[str, str]:
-    """Map each finding of a bug or hole to a line on its status in today's Malachi."""
-    hole = subject.hole if isinstance(subject, Bug) else subject
-    if hole is None:
+def finding_lines(subject: Bug | ProtocolBug) -> dict[str, str]:
+    """Map each finding of a bug or protocol bug to a line on its status in today's Malachi."""
+    protocol_bug = subject.protocol_bug if isinstance(subject, Bug) else subject
+    if protocol_bug is None:
         return {}
     lines = {}
-    for status in sorted(map(STATUSES.__getitem__, hole.variants), key=lambda it: it.rank):
-        mark = f"[{status.verdict}, {status.evidence}] {hole.variants[status.finding]}"
+    for status in sorted(map(STATUSES.__getitem__, protocol_bug.variants), key=lambda it: it.rank):
+        mark = f"[{status.verdict}, {status.evidence}] {protocol_bug.variants[status.finding]}"
         lines[status.finding] = mark if status.is_reachable else f"{mark}. Today {status.note}"
     return lines
 
 
 def description_lines(
-    subject: Bug | Hole, *, has_findings: bool = True, is_run_below: bool = False
+    subject: Bug | ProtocolBug, *, has_findings: bool = True, is_run_below: bool = False
 ) -> Iterator[str]:
-    """Yield the text on a bug or a hole, and by default a line for each of its findings.
+    """Yield the text on a bug of Malachi or of the protocol, and by default a line for each of its
+    findings.
 
     With `is_run_below`, the text points at the run that follows it, and not at a command.
     """
@@ -252,12 +261,14 @@ def description_lines(
 
 
 def all_descriptions() -> Iterator[str]:
-    """Yield the full text on each bug, each other hole, and each finding that is no hole."""
+    """Yield the full text on each bug, each other protocol bug,
+    and each finding that is no protocol bug.
+    """
     for bug in BUGS.values():
         yield from ("", *description_lines(bug))
     yield from ("", "These design flaws are fixed in Malachi, or no caller triggers them:")
-    for hole in (each for each in HOLES if each.name not in BUGS):
-        yield from ("", *description_lines(hole))
+    for protocol_bug in (each for each in RANKED_PROTOCOL_BUGS if each.name not in BUGS):
+        yield from ("", *description_lines(protocol_bug))
     yield from ("", "These deviations of an older broker are fixed:")
     yield from (hanging_paragraph("", f"{name}: {reason}") for name, reason in FIXED.items())
     yield from (

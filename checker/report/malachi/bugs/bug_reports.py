@@ -58,7 +58,7 @@ WHAT_RAN = {
 
 
 def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
-    """Return the report on a bug. For a hole, `run` is the run of its main finding."""
+    """Return the report on a bug. For a protocol bug, `run` is the run of its main finding."""
     blocks = [
         f"# {bug.title}",
         "## Context",
@@ -175,7 +175,7 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
         path = f"test/malachi/{server_test_name(bug)}"
         yield f"Save it as `{path}`, and run `mix test {path}`:"
         yield _code_block(test, "elixir")
-    elif bug.hole and run and (status := status_of(bug.hole)).promise:
+    elif bug.protocol_bug and run and (status := status_of(bug.protocol_bug)).promise:
         yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
         yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
         write = f"malachi-model findings {status.finding} --exunit test/holes"
@@ -188,7 +188,7 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
 
 def _model_paragraphs(bug: Bug) -> Iterator[str]:
     """Yield the commands that show a bug in the model."""
-    if commands := [f"findings {bug.name}"] if bug.hole else model_commands(bug):
+    if commands := [f"findings {bug.name}"] if bug.protocol_bug else model_commands(bug):
         yield "Our model checker shows the bug in a model of Malachi:"
         yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
 

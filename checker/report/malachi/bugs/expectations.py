@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
@@ -65,7 +65,7 @@ class ExpectedSearch:
     title: str
     words: str
     """A description in one or a few sentences."""
-    law: str | None
+    invariant: str | None
     """The invariant that must break; None if all invariants hold even without the assumption."""
     steps: int | None
     """The length of the shortest counterexample."""
@@ -89,7 +89,7 @@ class ExpectedSearch:
         """Return the story of its counterexample."""
         scope = scope_of(self)
         change = defect_in(scope) if self.kind == "defect" else None
-        return story_of(scope, self.build(), trace, change, hole_of(self.name))
+        return story_of(scope, self.build(), trace, change, protocol_bug_of(self.name))
 
     def harm_beyond(self, trace: Trace) -> str:
         """Return a sentence on what clients notice, if its counterexample has no clients."""
@@ -106,15 +106,15 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
     """Return the search to run for a defect, finding or assumption, with its expected result."""
     match each:
         case Defect():
-            words, kind, law = f"The change: {each.change}", "defect", each.caught_by
+            words, kind, invariant = f"The change: {each.change}", "defect", each.caught_by
             return ExpectedSearch(
-                kind, each.name, each.title, words, law, each.steps, each.scope, each.build
+                kind, each.name, each.title, words, invariant, each.steps, each.scope, each.build
             )
         case Finding():
             words = f"What happens: {each.meaning}"
             more = (*finding_facts(each), *step_justifications(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
-            record = (each.law, each.steps, each.scope, each.build, lines)
+            record = (each.invariant, each.steps, each.scope, each.build, lines)
             return ExpectedSearch(
                 "finding", each.name, each.title, words, *record, seen_as=each.seen_as
             )
@@ -124,7 +124,7 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
                 f"A user sees: {each.clients_see}"
             )
             words += each.in_malachi and f"\nIn Malachi: {each.in_malachi}"
-            pinned = (each.law, each.steps, each.scope, each.build)
+            pinned = (each.invariant, each.steps, each.scope, each.build)
             return ExpectedSearch(
                 "assumption", each.name, each.title, words, *pinned, states=each.states
             )
@@ -153,22 +153,26 @@ class RecordResult:
         """The text that gives the number of steps and the broken invariant, or says none broke."""
         if self.trace is not None:
             return f"{self.steps:>2} steps  {self.caught_by}"
-        return "NOT CAUGHT" if self.record.law else f"no invariant falls in {self.states:,} states"
+        return (
+            "NOT CAUGHT"
+            if self.record.invariant
+            else f"no invariant falls in {self.states:,} states"
+        )
 
     @property
     def problem(self) -> str | None:
         """How the result differs from the recorded one, or None if they agree."""
         record = self.record
-        if record.law is None:
+        if record.invariant is None:
             is_kept = self.trace is None and self.states == record.states
             said = f"{record.name} is pinned to no invariant falling in {record.states:,} states"
             return None if is_kept else said
         if self.trace is None:
             return f"{record.name} is not caught: no invariant of {record.scope} breaks"
-        if (self.caught_by, self.steps) == (record.law, record.steps):
+        if (self.caught_by, self.steps) == (record.invariant, record.steps):
             return None
         return (
-            f"{record.name} is pinned to {record.law} after {record.steps} steps,"
+            f"{record.name} is pinned to {record.invariant} after {record.steps} steps,"
             f" and was caught by {self.caught_by} after {self.steps}"
         )
 
@@ -298,11 +302,11 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
     for each in caught:
         if folder is not None and each.trace is not None:
             record = each.record
-            world = Setup(record.scope, **{record.kind: record.name})
+            setup = Setup(record.scope, **{record.kind: record.name})
             name = f"{record.name} {record.title}"
             counterexamples.save_trace(
                 folder,
-                SavedTrace(name, record.words, world, record.build(), scope_of(record), each.trace),
+                SavedTrace(name, record.words, setup, record.build(), scope_of(record), each.trace),
             )
 
 

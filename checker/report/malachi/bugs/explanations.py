@@ -7,7 +7,11 @@ from inspect import getsourcefile, getsourcelines, unwrap
 from pathlib import Path
 
 from malachi_model.checker.model.malachi.bugs.bugs import bug_shown_by
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, hole_of, repair_in_words
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ASSUMED,
+    protocol_bug_of,
+    repair_in_words,
+)
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding, Remedy
 from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
@@ -22,7 +26,7 @@ from malachi_model.spec.clauses import Clause, clauses, sentence_of
 
 @dataclass(frozen=True, slots=True)
 class KnownInvariant:
-    """The name, clause and description of an invariant that can be explained."""
+    """The name, rule and description of an invariant that can be explained."""
 
     name: str
     clause: str
@@ -34,7 +38,7 @@ class KnownInvariant:
     def scopes(self) -> tuple[str, ...]:
         """The names of the scopes in which this invariant is checked."""
         return tuple(
-            scope for scope, judges in _invariants_by_scope().items() if self.name in judges
+            scope for scope, invariants in _invariants_by_scope().items() if self.name in invariants
         )
 
 
@@ -43,16 +47,16 @@ class Explanation:
     """The facts that explain one invariant, defect or finding."""
 
     kind: str
-    """`law`, `defect` or `finding`."""
+    """`invariant`, `defect` or `finding`."""
     name: str
     title: str
     words: str
     """A one-sentence description."""
-    law: KnownInvariant
+    invariant: KnownInvariant
     facts: tuple[tuple[str, str], ...] = ()
     """Further facts, as pairs of a short label and a text."""
     grounds: tuple[tuple[str, str], ...] = ()
-    """For a finding, each step of its run with the clauses and assumptions that permit it."""
+    """For a finding, each step of its run with the rules and assumptions that permit it."""
     changed: tuple[SourcePlace, ...] = ()
     """The source locations of the functions that a defect puts in place of the correct ones."""
     shown_by: Defect | Finding | None = None
@@ -60,25 +64,25 @@ class Explanation:
 
     @property
     def clause(self) -> Clause | None:
-        """The clause that the invariant checks."""
-        return next((each for each in clauses() if each.id == self.law.clause), None)
+        """The rule that the invariant checks."""
+        return next((each for each in clauses() if each.id == self.invariant.clause), None)
 
     @property
     def properties(self) -> tuple[tuple[str, str], ...]:
-        """The properties in `spec/properties.md` that the clause supports, as (id, sentence)."""
-        known, clause = properties(), self.clause
-        named = () if clause is None else clause.properties
+        """The properties in `spec/properties.md` that the rule supports, as (id, sentence)."""
+        known, rule_id = properties(), self.clause
+        named = () if rule_id is None else rule_id.properties
         return tuple((each, known[each]) for each in named if each in known)
 
     @property
     def code(self) -> tuple[SourcePlace, ...]:
-        """The functions that implement the clause: in the reference, or else in its callers."""
-        return citations.implementers(self.law.clause)
+        """The functions that implement the rule: in the reference, or else in its callers."""
+        return citations.implementers(self.invariant.clause)
 
     @property
-    def law_at(self) -> SourcePlace | None:
+    def invariant_at(self) -> SourcePlace | None:
         """The source location of the invariant."""
-        return citations.place_of_invariant(self.law.name) or self.law.at
+        return citations.place_of_invariant(self.invariant.name) or self.invariant.at
 
 
 def explain_defect(defect: Defect) -> Explanation:
@@ -88,7 +92,7 @@ def explain_defect(defect: Defect) -> Explanation:
         name=defect.name,
         title=defect.title,
         words=defect.change,
-        law=_invariant_of(defect, defect.caught_by),
+        invariant=_invariant_of(defect, defect.caught_by),
         changed=tuple(replacement_places(defect)),
         shown_by=defect,
     )
@@ -101,7 +105,7 @@ def explain_finding(finding: Finding) -> Explanation:
         name=finding.name,
         title=finding.title,
         words=finding.meaning,
-        law=_invariant_of(finding, finding.law),
+        invariant=_invariant_of(finding, finding.invariant),
         facts=tuple(finding_facts(finding)),
         grounds=tuple(step_justifications(finding)),
         shown_by=finding,
@@ -116,8 +120,14 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
             f". To search it as Malachi's code makes the calls: malachi-model check {status.scope}"
         )
         yield "today", status.in_words + (again if status.scope else "")
-    if (cause := hole_of(finding.name)) is not None:
-        yield "cause", f"{cause.title} (the known bug {cause.name}: {', '.join(cause.variants)})"
+    if (protocol_bug := protocol_bug_of(finding.name)) is not None:
+        yield (
+            "cause",
+            (
+                f"{protocol_bug.title} (the known bug {protocol_bug.name}:"
+                f" {', '.join(protocol_bug.variants)})"
+            ),
+        )
     if (name := ASSUMED.get(finding.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
         if (bug := bug_shown_by(finding.name)) is not None:
@@ -125,14 +135,14 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
     if finding.seen_as:
         yield "seen as", finding.seen_as
     yield from (("assumes", each) for each in finding.assumes)
-    if cause is not None:
-        yield from (("repair", repair_in_words(each)) for each in cause.repairs)
+    if protocol_bug is not None:
+        yield from (("repair", repair_in_words(each)) for each in protocol_bug.repairs)
     elif finding.remedy is not None:
         yield from remedy_facts(finding.remedy)
 
 
 def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield (`step N`, text) for each step of a finding: the clauses and assumptions it needs."""
+    """Yield (`step N`, text) for each step of a finding: the rules and assumptions it needs."""
     for number, ground in enumerate(finding.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
         said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]
@@ -142,12 +152,12 @@ def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
 def remedy_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
     """Yield (label, text) pairs on a remedy: its rule, what it changes and what stays broken."""
     yield "closed by", remedy.rule
-    for clause in remedy.amends:
-        yield "which changes", f"{clause}: {sentence_of(clause)}"
+    for rule_id in remedy.amends:
+        yield "which changes", f"{rule_id}: {sentence_of(rule_id)}"
     for each in remedy.gives_up:
-        yield "which breaks", f"{each.law}: {each.reason}"
+        yield "which breaks", f"{each.invariant}: {each.reason}"
     for each in remedy.leaves:
-        yield "which leaves", f"{each.law} broken: {each.reason}"
+        yield "which leaves", f"{each.invariant} broken: {each.reason}"
 
 
 def heading_of(name: str, title: str) -> str:
@@ -161,10 +171,16 @@ def searched_invariants() -> Mapping[str, KnownInvariant]:
 
     This includes plausible but false invariants, which are checked only for a finding.
     """
-    judges = {name: law for each in _invariants_by_scope().values() for name, law in each.items()}
-    found = {name: _known_invariant(law) for name, law in judges.items()}
+    invariants = {
+        name: invariant
+        for each in _invariants_by_scope().values()
+        for name, invariant in each.items()
+    }
+    found = {name: _known_invariant(invariant) for name, invariant in invariants.items()}
     return found | {
-        each.law: _invariant_of(each, each.law) for each in FINDINGS if each.law not in found
+        each.invariant: _invariant_of(each, each.invariant)
+        for each in FINDINGS
+        if each.invariant not in found
     }
 
 
@@ -179,18 +195,22 @@ def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | Progress
 
 def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
     """Return the named invariant from the model of a defect or a finding."""
-    return next(_known_invariant(law) for law in all_checks(breaker.build()) if law.name == name)
+    return next(
+        _known_invariant(invariant)
+        for invariant in all_checks(breaker.build())
+        if invariant.name == name
+    )
 
 
-def _known_invariant(law: Law | StepLaw | ProgressGoal) -> KnownInvariant:
+def _known_invariant(invariant: Law | StepLaw | ProgressGoal) -> KnownInvariant:
     """Convert an invariant or a progress goal of a model to a `KnownInvariant`."""
-    at = None if citations.place_of_invariant(law.name) else place_of(predicate_of(law))
-    return KnownInvariant(law.name, law.clause, law.sentence, at)
+    at = None if citations.place_of_invariant(invariant.name) else place_of(predicate_of(invariant))
+    return KnownInvariant(invariant.name, invariant.clause, invariant.sentence, at)
 
 
-def predicate_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
+def predicate_of(invariant: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
     """Return the predicate of an invariant or of a progress goal."""
-    return law.reached if isinstance(law, ProgressGoal) else law.holds
+    return invariant.reached if isinstance(invariant, ProgressGoal) else invariant.holds
 
 
 def replacement_places(defect: Defect) -> Iterator[SourcePlace]:

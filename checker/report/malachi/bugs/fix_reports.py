@@ -44,7 +44,7 @@ def _case_name(bug: Bug, case: str, *, has_ids: bool) -> str:
     if case == bug.name:
         return "the bug's example"
     script = scripts_of(bug)[case]
-    return f"{case} `{script}`" if has_ids and bug.hole else f"`{script}`"
+    return f"{case} `{script}`" if has_ids and bug.protocol_bug else f"`{script}`"
 
 
 def cases_in_words(bug: Bug) -> str:
@@ -80,7 +80,7 @@ def _result_sentences(bug: Bug, result: FixResult, *, has_ids: bool) -> Iterator
     if closed:
         yield f"It closes {', '.join(_case_name(bug, it, has_ids=has_ids) for it in closed)}."
     for case in left:
-        story = f": {bug.hole.variants[case]}" if bug.hole else ""
+        story = f": {bug.protocol_bug.variants[case]}" if bug.protocol_bug else ""
         yield f"It leaves {_case_name(bug, case, has_ids=has_ids)} open{story}."
     if not cases_of(bug):
         yield "No client sees this bug, so the check cannot show that it ends."

@@ -89,7 +89,7 @@ def facts_before_run(found: Explanation) -> Iterator[tuple[str, str]]:
     """Yield the (label, text) pairs that precede the run: what is required, or what goes wrong."""
     if found.kind == "law":
         yield "the invariant", found.words + _location_suffix(found)
-        yield from _clause_fact(found)
+        yield from _spec_rule_fact(found)
     else:
         yield "the defect" if found.kind == "defect" else "what goes wrong", found.words
         yield from (("what users see", said) for what, said in found.facts if what == "seen as")
@@ -101,8 +101,11 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
         for what, said in found.facts:
             if what != "seen as":
                 yield what, mode_in_words(said) if what == "mode" else said
-        yield "it violates", f"{found.law.name} [{found.law.clause}]{_location_suffix(found)}"
-        yield from _clause_fact(found)
+        yield (
+            "it violates",
+            f"{found.invariant.name} [{found.invariant.clause}]{_location_suffix(found)}",
+        )
+        yield from _spec_rule_fact(found)
     for name, sentence in found.properties:
         yield "the property", f"{name}: {sentence}"
     for place in found.code:
@@ -118,13 +121,17 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
 
 def _location_suffix(found: Explanation) -> str:
     """Return the invariant's ` (file:line)`, or an empty string if it is unknown."""
-    return "" if found.law_at is None else f" ({found.law_at.file}:{found.law_at.line})"
+    return (
+        ""
+        if found.invariant_at is None
+        else f" ({found.invariant_at.file}:{found.invariant_at.line})"
+    )
 
 
-def _clause_fact(found: Explanation) -> Iterator[tuple[str, str]]:
-    """Yield the (label, text) pair for the invariant's clause, if it has one."""
-    if (clause := found.clause) is not None:
-        yield "the rule", f"{clause.id} {clause.title}: {clause.sentence}"
+def _spec_rule_fact(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pair for the invariant's rule, if it has one."""
+    if (spec_rule := found.clause) is not None:
+        yield "the rule", f"{spec_rule.id} {spec_rule.title}: {spec_rule.sentence}"
 
 
 def sections_after_run(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
@@ -159,7 +166,10 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from step_lines([phrase for phrase, _ in told.steps], details, loop=told.loop, width=1)
     if told.remark:
         yield told.remark
-    yield f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    yield (
+        f"This violates {found.invariant.name} [{found.invariant.clause}]:"
+        f" {found.invariant.sentence}"
+    )
     yield f"See it again: {told.again}"
 
 
@@ -236,7 +246,8 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
         yield told.remark
         yield ""
     yield (
-        f"This violates `{found.law.name}` [{found.law.clause}]: {escape_cell(found.law.sentence)}"
+        f"This violates `{found.invariant.name}` [{found.invariant.clause}]:"
+        f" {escape_cell(found.invariant.sentence)}"
     )
     yield ""
     yield "```mermaid"
@@ -254,13 +265,13 @@ def escape_cell(text: str) -> str:
 
 def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> DisplayedRun:
     """Prepare a counterexample for display: its steps and its sequence diagram."""
-    scope, law = scope_of(record), trace.law
+    scope, invariant = scope_of(record), trace.law
     story = record.story(trace)
     scene = diagram_of_steps(tuple(story.run.steps), story.model.name)
     opening = " ".join(["What happened:", *story.opening()])
     scene = replace(scene, opening=opening)
     changes = step_changes(printed_trace(scope, trace))
-    notes = [f"breaks {law.name} [{law.clause}]"]
+    notes = [f"breaks {invariant.name} [{invariant.clause}]"]
     notes += (
         [] if trace.loop is None else [f"from step {trace.loop + 1} on, the steps repeat for ever"]
     )
@@ -284,22 +295,22 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
 
 def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
     """Return an explanation and its counterexample as one JSON object."""
-    clause, law_at = found.clause, found.law_at
+    spec_rule, invariant_at = found.clause, found.invariant_at
     return {
         "kind": found.kind,
         "name": found.name,
         "title": found.title,
         "words": found.words,
         "law": {
-            "name": found.law.name,
-            "clause": found.law.clause,
-            "sentence": found.law.sentence,
-            "at": None if law_at is None else f"{law_at.file}:{law_at.line}",
-            "scopes": list(found.law.scopes),
+            "name": found.invariant.name,
+            "clause": found.invariant.clause,
+            "sentence": found.invariant.sentence,
+            "at": None if invariant_at is None else f"{invariant_at.file}:{invariant_at.line}",
+            "scopes": list(found.invariant.scopes),
         },
         "clause": None
-        if clause is None
-        else {"id": clause.id, "title": clause.title, "sentence": clause.sentence},
+        if spec_rule is None
+        else {"id": spec_rule.id, "title": spec_rule.title, "sentence": spec_rule.sentence},
         "properties": [{"id": one, "sentence": said} for one, said in found.properties],
         "code": [asdict(place) for place in found.code],
         "changed": [asdict(place) for place in found.changed],
@@ -373,7 +384,10 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
         yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))
     if told.remark:
         yield Text(told.remark)
-    broken = f"This violates {found.law.name} [{found.law.clause}]: {found.law.sentence}"
+    broken = (
+        f"This violates {found.invariant.name} [{found.invariant.clause}]:"
+        f" {found.invariant.sentence}"
+    )
     yield Text(broken, style="bold red")
     yield Text(f"See it again: {told.again}")
 
@@ -407,8 +421,8 @@ def state_tables(trace: Trace) -> StateTables:
     The trace's states must already be in display form, as `printed_trace` returns them.
     """
     moves = (move.parts for move in trace.moves)
-    states = [field_texts(parts) for parts in (trace.initial, *moves)]
-    # In some worlds a place is there only for a while.
+    states = [field_texts(variables) for variables in (trace.initial, *moves)]
+    # In some scopes a place is there only for a while.
     places = list(dict.fromkeys(place for state in states for place in state))
     moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]
     first = tuple(FieldRow(place, states[0].get(place, "")) for place in moving)
@@ -417,9 +431,9 @@ def state_tables(trace: Trace) -> StateTables:
     return StateTables((first, *later), tuple(still))
 
 
-def field_texts(parts: Parts) -> dict[str, str]:
+def field_texts(variables: Parts) -> dict[str, str]:
     """Return each field of a state as a string."""
-    return {name: shown(value) for name, value in parts.items()}
+    return {name: shown(value) for name, value in variables.items()}
 
 
 def field_rows(

@@ -1,11 +1,11 @@
-"""Generates the files of `findings --exunit`: a test file for each hole, and `holes_helper.exs`."""
+"""Generates the files of `findings --exunit`: a test file for each bug, and `holes_helper.exs`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
 from textwrap import indent, wrap
 
-from malachi_model.checker.model.malachi.bugs.bugs import HOLES
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole, repair_in_words
+from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug, repair_in_words
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
 from malachi_model.checker.report.malachi.exunit.elixir_steps import body_lines, elixir_term
@@ -35,35 +35,35 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     `runs` holds the shortest run of each finding that has a `promise` in `today.toml`.
     """
     found = {
-        f"{hole.name.replace('-', '_')}_test.exs": _test_file_text(hole, tested)
-        for hole in HOLES
-        if (tested := [(STATUSES[each], runs[each]) for each in hole.variants if each in runs])
+        f"{bug.name.replace('-', '_')}_test.exs": _test_file_text(bug, tested)
+        for bug in RANKED_PROTOCOL_BUGS
+        if (tested := [(STATUSES[each], runs[each]) for each in bug.variants if each in runs])
     }
     helper = files(__package__).joinpath(HELPER).read_text("utf-8")
     return found | {HELPER: version_guard(HELPER, "Broker") + helper}
 
 
-def _test_file_text(hole: Hole, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
-    module = hole.name.title().replace("-", "")
+def _test_file_text(bug: ProtocolBug, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
+    module = bug.name.title().replace("-", "")
     origin = (
         "Written by `malachi-model findings --exunit`. Each test fails on the code we read, and"
         " passes once the bug is fixed."
     )
     lines = [
-        *_comment_lines(0, f"{hole.title}.", origin),
+        *_comment_lines(0, f"{bug.title}.", origin),
         f'Code.require_file("{HELPER}", __DIR__)',
         "",
         f"defmodule Malachi.Holes.{module}Test do",
         "  use ExUnit.Case, async: true",
         "",
         "  import Malachi.Holes",
-        *(line for status, run in tested for line in ("", *_test_lines(hole, status, run))),
+        *(line for status, run in tested for line in ("", *_test_lines(bug, status, run))),
         "end",
     ]
     return "\n".join(lines) + "\n"
 
 
-def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
+def _test_lines(bug: ProtocolBug, status: Status, run: HarmfulRun) -> Iterator[str]:
     """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
     note = f"It is {status.in_words}. More: `malachi-model findings {status.finding}`."
     repairs = (f"Repair {repair_in_words(each)}" for each in status.repairs)
@@ -75,14 +75,14 @@ def _test_lines(hole: Hole, status: Status, run: HarmfulRun) -> Iterator[str]:
             f' cannot see it. Once it is made, turn on the switch "{status.switch}" there.'
         )
     yield from _comment_lines(2, *said)
-    yield from exunit_test(status, run, hole.name)
+    yield from exunit_test(status, run, bug.name)
 
 
-def exunit_test(status: Status, run: HarmfulRun, hole: str) -> Iterator[str]:
+def exunit_test(status: Status, run: HarmfulRun, bug: str) -> Iterator[str]:
     """Yield one finding's ExUnit test with its tag, indented as in a module."""
     yield f"  @tag finding: {elixir_term(status.finding)}"
     yield f"  test {elixir_term(status.promise)} do"
-    lines = list(body_lines(run, hole))
+    lines = list(body_lines(run, bug))
     for line, before in zip(lines, ["", *lines], strict=False):
         if line or before:
             yield indent(line, "    ")

@@ -59,7 +59,7 @@ def node_list(names: Sequence[str]) -> str:
     return f"[{', '.join(map(node_atom, names))}]"
 
 
-def body_lines(run: HarmfulRun, hole: str) -> Iterator[str]:
+def body_lines(run: HarmfulRun, protocol_bug: str) -> Iterator[str]:
     """Yield the Elixir body of a test, which starts a cluster and replays a run.
 
     The test ends by asserting the promise to clients that the run breaks.
@@ -67,13 +67,13 @@ def body_lines(run: HarmfulRun, hole: str) -> Iterator[str]:
     yield f"cluster = start_cluster({', '.join(_cluster_options(run))})"
     yield ""
     facts_at = ((at, each) for at, moment in enumerate(run.moments) for each in moment.facts)
-    openings = [(at, each.name) for at, each in facts_at if isinstance(each, facts.HoleOpened)]
+    openings = [(at, each.name) for at, each in facts_at if isinstance(each, facts.BugTriggered)]
     first = min((at for at, _ in openings), default=0)
-    marked = min((at for at, name in openings if name == hole), default=first)
+    marked = min((at for at, name in openings if name == protocol_bug), default=first)
     for at, moment in enumerate(run.moments[:-1]):
         lines = list(_step_lines(run, at))
         if any(isinstance(each, facts.Acknowledged) for each in moment.facts):
-            # Once a hole is open, a fix may refuse the first try of a produce that succeeds today.
+            # Once a bug is open, a fix may refuse the first try of a produce that succeeds today.
             function = "produce" if at < first else "produce_with_retry"
             lines = [f":ok = {function}{each.removeprefix('produce')}" for each in lines]
         yield from (

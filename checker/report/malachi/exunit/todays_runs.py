@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.stepping import configuration_of
-from malachi_model.checker.model.malachi.defects.seeding import build_without_laws
+from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observer import observe
@@ -22,8 +22,8 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.spec.answers import Answer
 
-WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
-"""A `Tolerance` that records which known holes a run triggers, but still reports violations."""
+WATCHFUL = Tolerance(tuple((each.name, ()) for each in PROTOCOL_BUGS))
+"""A `Tolerance` that records which known bugs a run triggers, but still reports violations."""
 UNSEEN = ("no_acknowledged_record_is_lost",)
 """A test cannot count copies, so its run goes on until a client misses the record."""
 
@@ -55,11 +55,13 @@ def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | N
     With `is_for_test`, only harm that a client sees counts. An unfinished search raises
     KeyboardInterrupt.
     """
-    world = settings_named(scope)
-    assert world is not None, f"{scope} names a world"
-    assert world.script is not None, f"{scope} is a script"
-    build = partial(scripted_model, scope, world.script, world.faults, rules_of(scope), WATCHFUL)
-    model = build_without_laws(build, UNSEEN) if is_for_test else build()
+    settings = settings_named(scope)
+    assert settings is not None, f"{scope} names a scope"
+    assert settings.script is not None, f"{scope} is a script"
+    build = partial(
+        scripted_model, scope, settings.script, settings.faults, rules_of(scope), WATCHFUL
+    )
+    model = build_without_invariants(build, UNSEEN) if is_for_test else build()
     report = search(model)
     if report.stopped_by is not None:
         raise KeyboardInterrupt
@@ -67,22 +69,22 @@ def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | N
         return None
     broken = tuple(each.name for each in report.laws if each.verdict == "broken")
     steps = tuple(_script_steps(model, report.trace))
-    return HarmfulRun(world.script, steps, broken, model, report.trace)
+    return HarmfulRun(settings.script, steps, broken, model, report.trace)
 
 
 def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
     """Yield the action and the observations of each step of a counterexample."""
-    rules, parts = {step.name: step.rule for step in model.steps}, trace.initial
+    rules, variables = {step.name: step.rule for step in model.steps}, trace.initial
     for move in trace.moves:
         rule = rules[move.step]
         assert isinstance(rule, JudgedRule), "it is a step of the cluster"
-        ways = rule.outcomes_from([parts[name] for name in rule.space.names])
+        ways = rule.outcomes_from([variables[name] for name in rule.space.names])
         *_, option, done = next(each.move for each in ways if each.outcome.label == move.label)
         assert option is not None, "a written script has no audit step"
         assert done is not None, "a written script has no audit step"
-        task, before = option.work.task, parts["history"]
+        task, before = option.work.task, variables["history"]
         assert isinstance(before, History), "that part is the observer's notes"
         configuration = configuration_of(rule.space.stepper.setup)
         answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
         yield ScriptStep(task, done.facts, answers)
-        parts = move.parts
+        variables = move.parts

@@ -24,8 +24,8 @@ ENDINGS = {
     "never": "never comes to an end",
 }
 WORST = tuple(
-    law.__name__
-    for law in (
+    invariant.__name__
+    for invariant in (
         harm.no_acknowledged_record_is_lost,
         harm.no_record_expires_before_its_time,
         harm.no_acknowledged_record_is_hidden,
@@ -49,18 +49,26 @@ def worst_harms(model: Model, trace: Trace) -> list[tuple[int, str]]:
     found: dict[str, tuple[int, str]] = {}
     for number, transition in enumerate(transitions_of(model, trace), 1):
         for answer in answers_in(*transition):
-            for law in broken_invariants([answer]):
-                if law not in found or (law == trace.law.name and found[law][0] < number):
-                    found[law] = number, describe_answer(answer, law)
-    worst = next((law for law in WORST if law in found), trace.law.name)
-    return list(dict.fromkeys(found[law] for law in (worst, trace.law.name) if law in found))
+            for invariant in broken_invariants([answer]):
+                if invariant not in found or (
+                    invariant == trace.law.name and found[invariant][0] < number
+                ):
+                    found[invariant] = number, describe_answer(answer, invariant)
+    worst = next((invariant for invariant in WORST if invariant in found), trace.law.name)
+    return list(
+        dict.fromkeys(
+            found[invariant] for invariant in (worst, trace.law.name) if invariant in found
+        )
+    )
 
 
-def describe_answer(it: answers.Answer, law: str = "") -> str:  # noqa: C901, PLR0911 - a case for each kind
-    """Return a phrase that says what went wrong in an answer that breaks the promise `law`."""
+def describe_answer(it: answers.Answer, invariant: str = "") -> str:  # noqa: C901, PLR0911 - a case for each kind
+    """Return a phrase that says what went wrong in an answer
+    that breaks the promise `invariant`.
+    """
     match it:
         case answers.Consumed():
-            return f"a consumer {READINGS.get(law, _describe_reading)(it)}"
+            return f"a consumer {READINGS.get(invariant, _describe_reading)(it)}"
         case answers.Response(error):
             failure = f"a request fails with {error}, and no fault excuses that"
             return failure if error else "a wrong request is confirmed"
@@ -196,8 +204,8 @@ def _describe_long_page(it: answers.Consumed) -> str:
 
 
 READINGS: Mapping[str, Callable[[answers.Consumed], str]] = {
-    law.__name__: describe
-    for law, describe in (
+    invariant.__name__: describe
+    for invariant, describe in (
         (harm.no_acknowledged_record_is_hidden, _describe_missing),
         (harm.no_consumer_is_caught_up_while_records_are_stored, _describe_missing),
         (harm.no_cursor_passes_a_promised_record, _describe_passing),

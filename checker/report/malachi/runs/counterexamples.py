@@ -79,22 +79,22 @@ def printed_trace(scope: Scope, trace: Trace) -> Trace:
 
 
 def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
-    """Format a counterexample as text, with the clause of its invariant and a rerun command.
+    """Format a counterexample as text, with the rule of its invariant and a rerun command.
 
     Pass `steps` if the scope's own model cannot replay the trace, as after a symbolic search.
     """
     if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
         shown = displayed_trace(scope, trace)
         lines = _trace_lines(shown, None, steps_without_messages(trace), ())
-        return _with_clause([*first_run_lines(scope, trace), *lines], trace, command)
+        return _with_spec_rule([*first_run_lines(scope, trace), *lines], trace, command)
     if steps:
         return story_report(RunStory(scope, scope.build(), trace, MarkedRun(steps)), command)
     return story_report(story_of_scope(scope, trace, edited_definitions()), command)
 
 
 def story_report(story: RunStory, command: str, harm: str = "") -> str:
-    """Format a story as text, with the clause of its invariant and a rerun command."""
-    return _with_clause([*story.lines(harm), _violation_line(story.trace)], story.trace, command)
+    """Format a story as text, with the rule of its invariant and a rerun command."""
+    return _with_spec_rule([*story.lines(harm), _violation_line(story.trace)], story.trace, command)
 
 
 def _violation_line(trace: Trace) -> str:
@@ -102,10 +102,10 @@ def _violation_line(trace: Trace) -> str:
     return f"{where} {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"
 
 
-def _with_clause(lines: Sequence[str], trace: Trace, command: str) -> str:
+def _with_spec_rule(lines: Sequence[str], trace: Trace, command: str) -> str:
     told = "\n".join(lines)
-    clause = next((each for each in clauses() if each.id == trace.law.clause), None)
-    said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
+    spec_rule = next((each for each in clauses() if each.id == trace.law.clause), None)
+    said = "" if spec_rule is None else f"\n{spec_rule.id}: {spec_rule.sentence}"
     return f"{told}{said}\nSee it again: {command}"
 
 
@@ -117,8 +117,8 @@ def trace_json(trace: Trace) -> dict[str, object]:
         changed = list(diff_lines(before, move.parts))
         steps.append({"step": move.step, "label": move.label, "changes": changed})
         before = move.parts
-    law = trace.law
-    broken = {"name": law.name, "clause": law.clause, "sentence": law.sentence}
+    invariant = trace.law
+    broken = {"name": invariant.name, "clause": invariant.clause, "sentence": invariant.sentence}
     content: dict[str, object] = {"steps": steps, "law": broken}
     if trace.loop is not None:
         content["loop"] = trace.loop
@@ -137,7 +137,7 @@ class SavedTrace:
     name: str
     """The counterexample's name. Its first word is used to name the files."""
     about: str
-    world: "Setup"
+    setup: "Setup"
     model: Model
     scope: Scope
     trace: Trace
@@ -150,10 +150,10 @@ def save_trace(folder: Path, kept: SavedTrace) -> None:
     from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(kept.name.split(" ", 1)[0])
-    case = case_of(kept.trace, kept.world, kept.scope.show, kept.name, kept.about)
+    case = case_of(kept.trace, kept.setup, kept.scope.show, kept.name, kept.about)
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
     exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
-    save_exported(folder, stem, exported, has_defect=kept.world.defect is not None)
+    save_exported(folder, stem, exported, has_defect=kept.setup.defect is not None)
 
 
 def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
@@ -169,9 +169,9 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
         complain(f"{stem} is not written as calls: {exported.why_not}")
         return
     replace_file(folder / f"{stem}.jsonl", exported.calls)
-    if exported.departs_at is not None and not has_defect:
+    if exported.mismatch_at is not None and not has_defect:
         complain(
-            f"{stem}.jsonl: from step {exported.departs_at} on, no calls reach the same states"
+            f"{stem}.jsonl: from step {exported.mismatch_at} on, no calls reach the same states"
         )
 
 

@@ -52,9 +52,11 @@ def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
     `before` is the state before that step. For a progress goal, the result is always False.
     """
     step = next(each for each in model.steps if each.name == trace.moves[-1].step)
-    laws: list[Law | StepLaw] = [*model.laws]
-    laws += (it for it in model.step_laws if not it.rule_names or step.rule_name in it.rule_names)
-    broken = [each for each in laws if each.name == trace.law.name]
+    invariants: list[Law | StepLaw] = [*model.laws]
+    invariants += (
+        it for it in model.step_laws if not it.rule_names or step.rule_name in it.rule_names
+    )
+    broken = [each for each in invariants if each.name == trace.law.name]
     return bool(broken) and all(holds_at_the_end(each, trace, step, before) for each in broken)
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -21,7 +21,7 @@ from malachi_model.checker.report.common.story_parts import (
     opening_lines,
 )
 from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms
-from malachi_model.checker.report.malachi.runs.known_causes import explaining_hole
+from malachi_model.checker.report.malachi.runs.known_causes import explaining_bug
 from malachi_model.checker.report.malachi.runs.marked_steps import (
     Change,
     MarkedRun,
@@ -73,8 +73,8 @@ class RunStory:
         return [*self._harm_sentences(harm), *self._cause_sentences()]
 
     def _harm_sentences(self, harm: str) -> Iterator[str]:
-        trace, law = self.trace, self.trace.law
-        if is_cluster(trace.initial) and law.name in INVARIANTS:
+        trace, invariant = self.trace, self.trace.law
+        if is_cluster(trace.initial) and invariant.name in INVARIANTS:
             for number, phrase in worst_harms(self.model, trace):
                 yield f"{_capitalised(phrase)} (step {number})."
             return
@@ -83,12 +83,12 @@ class RunStory:
             return
         if harm:
             yield _capitalised(harm)
-        symptom = SYMPTOMS.get(law.name, "")
+        symptom = SYMPTOMS.get(invariant.name, "")
         if symptom and not harm:
             yield symptom
-        rule = f"the rule {law.clause}" if is_of_malachi(trace.initial) else law.name
+        rule = f"the rule {invariant.clause}" if is_of_malachi(trace.initial) else invariant.name
         ending = f"This run ends where it breaks {rule}"
-        if not (harm or symptom) and (stake := STAKES.get(severity_of(law.clause))):
+        if not (harm or symptom) and (stake := STAKES.get(severity_of(invariant.clause))):
             ending += f", which guards against {stake}"
         yield f"{ending}: {symptom[0].lower()}{symptom[1:]}" if symptom and harm else f"{ending}."
 
@@ -97,7 +97,7 @@ class RunStory:
             words, first = self.change.words, self.run.numbers[0]
             yield f"{words.name.capitalize()} first {words.verb} in step {first}, which is marked."
         for number, step in enumerate(self.run.steps, 1):
-            yield from (f"Step {number} triggers the known bug {hole.name}." for hole in step.holes)
+            yield from (f"Step {number} triggers the known bug {bug.name}." for bug in step.bugs)
 
     def legend(self, lines: Sequence[str]) -> str:
         """Return the sentences on the cluster, and on the notation that occurs in some lines."""
@@ -151,10 +151,14 @@ class RunStory:
 
 
 def story_of(
-    scope: Scope, model: Model, trace: Trace, change: Change | None = None, hole: Hole | None = None
+    scope: Scope,
+    model: Model,
+    trace: Trace,
+    change: Change | None = None,
+    bug: ProtocolBug | None = None,
 ) -> RunStory:
-    """Return the story of a trace of `model`, with marks where `change` matters or `hole` opens."""
-    steps = replay_steps(model, trace, hole)
+    """Return the story of a trace of `model`, with marks where `change` matters or `bug` opens."""
+    steps = replay_steps(model, trace, bug)
     return RunStory(
         scope, model, trace, marked_run(model, trace, steps, scope.show, change), change
     )
@@ -162,8 +166,8 @@ def story_of(
 
 def story_of_scope(scope: Scope, trace: Trace, edits: Sequence[Edit] = ()) -> RunStory:
     """Return the story of a counterexample of a scope's own model, after any edits."""
-    hole = explaining_hole(scope, trace)
-    return story_of(scope, scope.build(), trace, edit_in(scope, edits), hole)
+    bug = explaining_bug(scope, trace)
+    return story_of(scope, scope.build(), trace, edit_in(scope, edits), bug)
 
 
 def first_run_lines(scope: Scope, trace: Trace) -> list[str]:

@@ -154,16 +154,16 @@ def _actions(model: Model, trace: Trace, steps: Sequence[ShownStep]) -> Iterator
         step, earlier = by_name[move.step], steps[:index]
         if isinstance(step.rule, JudgedRule):
             tasks = list(tasks_in(step, before, move.label))
-            for place, (_, parts, task, fault_at) in enumerate(tasks, 1):
+            for place, (_, variables, task, fault_at) in enumerate(tasks, 1):
                 act = ShownStep(script_text(task.words), place=place) if tasks[1:] else None
-                yield Action(index, partial(_run_task, parts, task, fault_at, earlier), act)
+                yield Action(index, partial(_run_task, variables, task, fault_at, earlier), act)
         else:
             yield Action(index, partial(_take_move, before, move, earlier))
         before = move.parts
 
 
 def _run_task(
-    parts: Sequence[Any],
+    variables: Sequence[Any],
     task: Task,
     fault_at: int | None,
     earlier: Sequence[ShownStep],
@@ -173,7 +173,7 @@ def _run_task(
     rule = model.steps[0].rule
     assert isinstance(rule, JudgedRule), "it is a model of the cluster"
     stepper = rule.space.stepper
-    cluster = ReportingCluster(replace(stepper.setup, holes=frozenset()), stepper.rules, parts)
+    cluster = ReportingCluster(replace(stepper.setup, bugs=frozenset()), stepper.rules, variables)
     events = [happened.event for happened in cluster.events_of_task(task, fault_at)]
     label = cluster.translated("; ".join(it for it in cluster.facts if isinstance(it, str)))
     messages = list(exchange_lines(messages_of_task(cluster, task, earlier)))
@@ -214,9 +214,13 @@ def _look_at_end(trace: Trace, model: Model) -> Result:
         if frame.f_code.co_name == trace.law.name:
             seen.append(dict(frame.f_locals))
 
-    for law in (each for each in model.laws if each.name == trace.law.name):
+    for invariant in (each for each in model.laws if each.name == trace.law.name):
         with _noting_calls(note):
-            verdict = "holds" if law.holds(*(end[name] for name in law.reads)) else "is violated"
+            verdict = (
+                "holds"
+                if invariant.holds(*(end[name] for name in invariant.reads))
+                else "is violated"
+            )
         return Result(
             f"the invariant calls the rules in this state, and {verdict}", (), end, {}, seen
         )

@@ -1,4 +1,4 @@
-"""Derives the messages of each step of a run from its events, and finds where a hole opens.
+"""Derives the messages of each step of a run from its events, and finds where a bug opens.
 
 An event of a call has the requests that the call made and their answers. The cluster also reports
 what clients ask and are told. Text, diagrams and the explorer all show the result.
@@ -9,7 +9,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     command_lands,
     error_of,
 )
-from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_holes
+from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
 from malachi_model.checker.model.malachi.cluster.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.rolling import settle
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -82,31 +82,35 @@ CHANGES: Mapping[str, str] = {"store_copy": "gets", "store_cut": "cuts", "store_
 """What a broker does with its copy of a segment, by the name of the event."""
 
 
-def replay_steps(model: Model, trace: Trace, hole: Hole | None = None) -> tuple[ShownStep, ...]:
-    """Replay a counterexample to find each step's messages, and where `hole` opens.
+def replay_steps(
+    model: Model, trace: Trace, bug: ProtocolBug | None = None
+) -> tuple[ShownStep, ...]:
+    """Replay a counterexample to find each step's messages, and where `bug` opens.
 
-    No other hole is marked: a new bug can trigger the detector of a known hole.
+    No other protocol bug is marked: a new bug can trigger the detector of a known bug.
     """
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
         shown.append(replay_step(steps[move.step], before, move, shown))
         before = move.parts
-    return keep_relevant_holes(shown, hole, frozenset())
+    return keep_relevant_bugs(shown, bug, frozenset())
 
 
-def keep_relevant_holes(
-    steps: Iterable[ShownStep], hole: Hole | None, broken: AbstractSet[str]
+def keep_relevant_bugs(
+    steps: Iterable[ShownStep], bug: ProtocolBug | None, broken: AbstractSet[str]
 ) -> tuple[ShownStep, ...]:
-    """Return the steps without the marks of holes that are unrelated to the violation.
+    """Return the steps without the marks of bugs that are unrelated to the violation.
 
-    Only `hole` stays or, if it is None, each hole known to break an invariant in `broken`.
+    Only `bug` stays or, if it is None, each bug known to break an invariant in `broken`.
     """
-    wanted = [hole] if hole else [each for each in CAUSES if not broken.isdisjoint(each.breaks)]
-    return tuple(replace(it, holes=tuple(filter(wanted.__contains__, it.holes))) for it in steps)
+    wanted = (
+        [bug] if bug else [each for each in PROTOCOL_BUGS if not broken.isdisjoint(each.breaks)]
+    )
+    return tuple(replace(it, bugs=tuple(filter(wanted.__contains__, it.bugs))) for it in steps)
 
 
 def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
-    """Return a step with its messages, and with the holes that it is the first to trigger."""
+    """Return a step with its messages, and with the bugs that it is the first to trigger."""
     log = _MessageLog(earlier, (before, move.parts))
     label = label_text(move.label, before)
     if isinstance(step.rule, JudgedRule):
@@ -114,11 +118,9 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
     elif isinstance(before.get("control"), View):
         _replay_in_small_model(step, before, move.parts, log)
     log.messages += log.notes_on_ignored_ends()
-    opened = log.holes - {each.name for one in earlier for each in one.holes}
-    holes = tuple(each for each in CAUSES if each.name in opened)
-    return ShownStep(
-        label, tuple(log.messages), holes, tuple(log.acts), is_settling=log.is_settling
-    )
+    opened = log.bugs - {each.name for one in earlier for each in one.bugs}
+    bugs = tuple(each for each in PROTOCOL_BUGS if each.name in opened)
+    return ShownStep(label, tuple(log.messages), bugs, tuple(log.acts), is_settling=log.is_settling)
 
 
 def shown_label(step: Step, before: Parts, move: Move) -> str:
@@ -139,42 +141,42 @@ def shortened_label(label: str) -> str:
 
 
 def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_MessageLog") -> None:
-    """Add the messages and holes of a step of a small model to `log`."""
+    """Add the messages and bugs of a step of a small model to `log`."""
     planes: list[Any] = [before["control"], after["control"]]
     events = events_in(step, before, after)
     for at, event in enumerate(events, 1):
         # The control plane between two commands of one step is not kept.
         log.add(event, None if any(map(commands_in, events[at:])) else planes[1])
-        log.holes.update(_holes_of_event(event, *planes))
+        log.bugs.update(_bugs_of_event(event, *planes))
     log.note_listing_after_create_or_delete(0, planes[1])
 
 
 def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog") -> str:
-    """Add the messages and holes of a step of the cluster to `log`, and return its label.
+    """Add the messages and bugs of a step of the cluster to `log`, and return its label.
 
     The messages of an audit are those of its last act, which fails, and of the acts that change the
-    control plane or a copy. The holes of its other acts count all the same.
+    control plane or a copy. The bugs of its other acts count all the same.
     """
     tasks = list(tasks_in(step, before, label))
     labels = _labels_of_audit(step, before, label) if tasks[1:] else []
-    for number, (stepper, parts, task, fault_at) in enumerate(tasks, 1):
-        cluster = ReportingCluster(replace(stepper.setup, holes=None), stepper.rules, parts)
+    for number, (stepper, variables, task, fault_at) in enumerate(tasks, 1):
+        cluster = ReportingCluster(replace(stepper.setup, bugs=None), stepper.rules, variables)
         start = cluster.state
         cluster.events_of_task(task, fault_at)
-        log.holes |= {each.name for each in cluster.facts if isinstance(each, facts.HoleOpened)}
+        log.bugs |= {each.name for each in cluster.facts if isinstance(each, facts.BugTriggered)}
         first, is_last = len(log.messages), number == len(tasks)
         is_settling = task.name == settle.__name__
         if (
             is_last
             or is_settling
-            or (cluster.control, cluster.disks) != parts[CONTROL:SURROUNDINGS]
+            or (cluster.control, cluster.disks) != variables[CONTROL:SURROUNDINGS]
         ):
             log.add_task(cluster, task)
         if not labels:
             log.is_settling = is_settling
             continue
         own, messages = labels[number - 1], tuple(log.messages[first:])
-        is_changed = tuple(cluster.parts[:SURROUNDINGS]) != parts[:SURROUNDINGS]
+        is_changed = tuple(cluster.variables[:SURROUNDINGS]) != variables[:SURROUNDINGS]
         if is_last or is_changed or messages or own != task.words:
             changes = (
                 diff_lines(state_text(start), state_text(cluster.state)) if is_settling else ()
@@ -198,16 +200,16 @@ def _labels_of_audit(step: Step, before: Parts, label: str) -> list[str]:
     """Return the description of each act of a failed audit."""
     history: Any = before[step.reads[-1]]
     labels, notes = [], None
-    for stepper, parts, task, _ in tasks_in(step, before, label):
+    for stepper, variables, task, _ in tasks_in(step, before, label):
         notes = notes or stepper.encode_history(history)
-        ((_, done),) = stepper.run_task(stepper.encode_state(parts), stepper.intern_work(task))
+        ((_, done),) = stepper.run_task(stepper.encode_state(variables), stepper.intern_work(task))
         labels.append(stepper.label(task, notes, done))
         notes, _ = stepper.judge_facts(notes, done.told)
     return labels
 
 
-def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
-    """Yield the holes that the cluster's detectors find in an event of a small model.
+def _bugs_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
+    """Yield the bugs that the cluster's detectors find in an event of a small model.
 
     `before` and `after` are the control plane around the step. The detectors that look at the
     brokers' copies are not asked, since each small model keeps its copies in another form.
@@ -237,16 +239,16 @@ def _holes_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]
     cluster = Cluster(setup, REFERENCE, (front, after, Map(), Surroundings(), Callers()))
     cluster.name = caller
     for each in seen:
-        yield from triggered_holes(cluster, each)
+        yield from triggered_bugs(cluster, each)
 
 
 class _MessageLog:
-    """Collects the messages of one step, event by event, and the holes that the step triggers."""
+    """Collects the messages of one step, event by event, and the bugs that the step triggers."""
 
     def __init__(self, earlier: Sequence[ShownStep], states: Sequence[Parts]) -> None:
         self._earlier, self._states = earlier, states
         self.messages: list[Message] = []
-        self.holes: set[str] = set()
+        self.bugs: set[str] = set()
         self.acts: list[ShownStep] = []
         self.is_settling = False
         self._heard: dict[tuple[str, RangeId], int | None] = {}

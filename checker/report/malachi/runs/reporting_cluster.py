@@ -66,7 +66,7 @@ class ReportingCluster(Traced):
     @property
     def state(self) -> Parts:
         """The variables of the cluster, by name."""
-        return dict(zip(self.setup.names, self.parts, strict=False))
+        return dict(zip(self.setup.names, self.variables, strict=False))
 
     def report(self, fact: facts.Fact) -> None:
         """Report a fact, and keep it as a message if it is a producer's request or its answer."""

@@ -7,7 +7,11 @@ from itertools import product
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.defects.seeding import Defect, build_skipping, law_names_of
+from malachi_model.checker.model.malachi.defects.seeding import (
+    Defect,
+    build_skipping,
+    invariant_names_of,
+)
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.player import Player
@@ -67,7 +71,7 @@ def describe_defect_harm(defect: Defect) -> str:
 
 def _harm_elsewhere_in_the_scope(scope: Scope) -> str:
     """Describe the first promise that breaks in a scope if nothing else is checked; or ""."""
-    model = build_skipping(scope.build, law_names_of(scope.build()).difference(INVARIANTS))
+    model = build_skipping(scope.build, invariant_names_of(scope.build()).difference(INVARIANTS))
     if (trace := search(model, max_states=MOST_STATES).trace) is None:
         return ""
     return f"in a longer run of {scope.name}, {describe_last_answer(model, trace)}."
@@ -105,9 +109,11 @@ def _harm_in_a_random_run(scope: Scope) -> str:
     return ""
 
 
-def _broken_promise(player: Player, laws: Collection[str]) -> str:
-    """Describe how a player's last step breaks a promise among `laws`; "" if none is a promise."""
-    for law in (each for each in INVARIANTS if each in laws):
-        answer = next(each for each in player.answers if law in broken_invariants([each]))
-        return describe_answer(answer, law)
+def _broken_promise(player: Player, invariants: Collection[str]) -> str:
+    """Describe how a player's last step breaks a promise among `invariants`;
+    "" if none is a promise.
+    """
+    for invariant in (each for each in INVARIANTS if each in invariants):
+        answer = next(each for each in player.answers if invariant in broken_invariants([each]))
+        return describe_answer(answer, invariant)
     return ""

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from html import escape
 from textwrap import wrap
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.report.common.story_parts import legend_sentences
 from malachi_model.checker.report.malachi.runs import notation
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
@@ -35,9 +35,9 @@ class SequenceDiagram:
             yield (f"{number}. {step.label}" if self.is_numbered else step.label), step
 
 
-def diagram_of_trace(model: Model, trace: Trace, hole: Hole | None = None) -> SequenceDiagram:
-    """Return the sequence diagram of a trace, with a mark on the step in which `hole` opens."""
-    return diagram_of_steps(replay_steps(model, trace, hole), model.name)
+def diagram_of_trace(model: Model, trace: Trace, bug: ProtocolBug | None = None) -> SequenceDiagram:
+    """Return the sequence diagram of a trace, with a mark on the step in which `bug` opens."""
+    return diagram_of_steps(replay_steps(model, trace, bug), model.name)
 
 
 def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagram:
@@ -90,7 +90,7 @@ def sequence_mermaid(scene: SequenceDiagram, notes: Sequence[str]) -> str:
 
 
 def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str]:
-    """Yield the lines of a Mermaid sequence diagram; a step that opens a hole is shaded red."""
+    """Yield the lines of a Mermaid sequence diagram; a step that opens a bug is shaded red."""
     ids = {name: f"p{number}" for number, name in enumerate(scene.participants, 1)}
     over = ",".join(dict.fromkeys(("p1", f"p{len(ids)}")))
 
@@ -201,7 +201,7 @@ def sequence_svg(
 
 
 def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
-    """Yield a sentence for each step, each message and each hole that opens in a diagram."""
+    """Yield a sentence for each step, each message and each bug that opens in a diagram."""
     for heading, step in scene.headed_steps():
         if heading:
             yield f"{heading}."
@@ -246,7 +246,7 @@ class _Canvas:
         self.y = bottom
 
     def draw_step(self, heading: str, step: ShownStep) -> None:
-        """Draw a step's heading and messages, and highlight the step if it opens a hole."""
+        """Draw a step's heading and messages, and highlight the step if it opens a bug."""
         top, left, right = self.y, EDGE, self.width - EDGE
         if heading:
             self.draw_text("step", heading, left, right)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Literal
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import Hole
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.spec.vocabulary import SegmentId
 
 CLIENT, PLANE, OTHER = "client", "control plane", "other caller"
@@ -39,8 +39,8 @@ class ShownStep:
 
     label: str
     messages: tuple[Message, ...] = ()
-    holes: tuple[Hole, ...] = ()
-    """The holes that open in this step."""
+    bugs: tuple[ProtocolBug, ...] = ()
+    """The bugs that open in this step."""
     acts: tuple["ShownStep", ...] = ()
     """For a failed audit, each of its acts that says or changes something."""
     place: int = 0
@@ -54,19 +54,19 @@ class ShownStep:
 
     @property
     def warnings(self) -> list[str]:
-        """The sentences that a diagram highlights: the holes, and the marks."""
+        """The sentences that a diagram highlights: the bugs, and the marks."""
         marks = [*(line for act in self.acts for line in act.mark), *self.mark]
-        return [*self.hole_sentences, *(" ".join(it.lstrip("^").split()) for it in marks)]
+        return [*self.bug_sentences, *(" ".join(it.lstrip("^").split()) for it in marks)]
 
     @property
-    def hole_sentences(self) -> list[str]:
-        """A sentence for each hole that opens in this step."""
+    def bug_sentences(self) -> list[str]:
+        """A sentence for each bug that opens in this step."""
         return [
-            f"This step triggers the known bug {each.name}: {each.title}." for each in self.holes
+            f"This step triggers the known bug {each.name}: {each.title}." for each in self.bugs
         ]
 
     def lines(self) -> Iterator[str]:
-        """Yield a line for each exchange between servers, then one for each hole that opens.
+        """Yield a line for each exchange between servers, then one for each bug that opens.
 
         In an audit, each act comes before its exchanges.
         """
@@ -75,7 +75,7 @@ class ShownStep:
             yield from (f"    {line}" for line in (*act.lines(), *act.changes, *act.mark))
         messages = () if self.acts else self.messages
         yield from exchange_lines(it for it in messages if CLIENT not in it.participants)
-        yield from self.hole_sentences
+        yield from self.bug_sentences
 
 
 def exchange_lines(messages: Iterable[Message]) -> Iterator[str]:

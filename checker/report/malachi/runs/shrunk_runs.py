@@ -33,7 +33,7 @@ def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | N
 
     The new scope's `without` also has the invariants that the run breaks before that one.
 
-    None if there is none: the scope has no script, a known hole excuses the run outside its scope,
+    None if there is none: the scope has no script, a known bug excuses the run outside its scope,
     or an edited rule raises on the way.
     """
     if scope.script is None:
@@ -46,11 +46,11 @@ def shrunk_counterexample(scope: Scope, trace: Trace) -> tuple[Scope, Trace] | N
     return None
 
 
-def _shrunk_script(scope: Scope, run: Script, law: str) -> Script | None:
-    """Return a small run that breaks `law`; None if `run` itself does not."""
+def _shrunk_script(scope: Scope, run: Script, invariant: str) -> Script | None:
+    """Return a small run that breaks `invariant`; None if `run` itself does not."""
     repairs = parse_name(scope.name).repairs
     rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs, run.callers)
-    kind = TracedPlayer if law in invariants_of_rules() else Player
+    kind = TracedPlayer if invariant in invariants_of_rules() else Player
     new_player = partial(kind, rules=rules, without=scope.without)
 
     failed = _played(run, new_player)
@@ -58,7 +58,7 @@ def _shrunk_script(scope: Scope, run: Script, law: str) -> Script | None:
     keeps_harm = scope.is_one_run and protocol.harms_a_client(failed)
 
     def fails(player: Player) -> bool:
-        if not (law in player.broken and law in protocol.new_violations(player)):
+        if not (invariant in player.broken and invariant in protocol.new_violations(player)):
             return False
         return not keeps_harm or protocol.harms_a_client(player)
 

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 NO_HARM = "no harm to a client was found yet."
 SYMPTOMS: Mapping[str, str] = {
-    law: sentence
-    for laws, sentence in {
+    invariant: sentence
+    for invariants, sentence in {
         "acknowledged_records_lie_below_the_edge": "An acknowledged record was lost, because it"
         " lies outside the log that consumers read.",
         "no_acknowledged_record_is_lost": "An acknowledged record is missing from most replicas.",
@@ -63,6 +63,6 @@ SYMPTOMS: Mapping[str, str] = {
         "a_refresh_holds_what_it_read_but_for_later_commands": "After a refresh, a frontend's view"
         " is not what the frontend has just read from the control plane.",
     }.items()
-    for law in laws.split()
+    for invariant in invariants.split()
 }
 """What has gone wrong when an invariant is violated, for runs in which no record can be named."""

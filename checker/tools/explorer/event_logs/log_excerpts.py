@@ -16,7 +16,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogJudge, judge_events
+from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
 from malachi_model.checker.observe.logs.log_format import (
     FRONTEND_KINDS,
     KIND_OF,
@@ -106,7 +106,7 @@ def judge_log(read: Reading) -> tuple[LogReport, LogViolation | None, LogEvent]:
                 first = report.impossible[0]
                 refused[:] = recent
 
-    judge_events(buffering_events(), EventLogJudge(report), WAITING)
+    judge_events(buffering_events(), EventLogChecker(report), WAITING)
     if not recent:
         raise ExplorerError("; ".join(["this log has no event", *report.flaw_lines()[-1:]]))
     found = next(iter(report.impossible or report.harm), None)

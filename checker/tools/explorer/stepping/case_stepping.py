@@ -74,7 +74,7 @@ class CallStepper:
     def __init__(self, case: CallCase) -> None:
         self.case = case
         every = all_invariants()
-        self.laws: Mapping[str, str] = {
+        self.invariants: Mapping[str, str] = {
             name: clause_cited(every[name]) for name in checked_invariants()
         }
         self._run = CallCaseRun(case)
@@ -118,7 +118,7 @@ class CallStepper:
             raise ExplorerError(str(error)) from None
         broken = tuple(each for each in run.broken if each.step == number)
         notes = tuple(
-            f"Not as the case says: {each.text()}" for each in run.departures if each.step == number
+            f"Not as the case says: {each.text()}" for each in run.mismatches if each.step == number
         )
         visit = Visit(
             cast("Any", run.state()), token, "", describe_taken(step, made), broken, notes
@@ -193,7 +193,7 @@ class CallStepper:
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
         now, topics = (
             take_snapshot(machine, caller),
-            run.judge.judge_for(caller).history.topics.values(),
+            run.checker.checker_for(caller).history.topics.values(),
         )
         cluster, offers = DrawnCluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
         for each, log in now.logs.items():

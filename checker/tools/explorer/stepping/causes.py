@@ -8,7 +8,11 @@ off, or, for a known bug, in a rule that the documented protocol lacks.
 import re
 
 from malachi_model.checker.model.cases.case_types import Violated
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, Hole, hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ASSUMED,
+    ProtocolBug,
+    protocol_bug_of,
+)
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
@@ -34,12 +38,12 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
             return defect_cause(defect.name, defect.change, broken)
         case Assumption() as assumption:
             return _assumption_cause(assumption)
-        case Finding(name=name) if hole := hole_of(name):
-            return _bug_cause(hole)
+        case Finding(name=name) if bug := protocol_bug_of(name):
+            return _bug_cause(bug)
         case Finding(name=name) if assumed := assumption_named(ASSUMED.get(name, "")):
             return _assumption_cause(assumed)
-    triggered = (hole for step in path[violation.step].shown for hole in step.holes)
-    return next((_bug_cause(hole) for hole in triggered if violation.law in hole.breaks), None)
+    triggered = (bug for step in path[violation.step].shown for bug in step.bugs)
+    return next((_bug_cause(bug) for bug in triggered if violation.invariant in bug.breaks), None)
 
 
 def _rules_changed_by(defect: Defect) -> list[str]:
@@ -52,7 +56,7 @@ def _assumption_cause(assumption: Assumption) -> Cause:
     return cause_citing(said, "The rule that relies on it", [assumption.clause])
 
 
-def _bug_cause(hole: Hole) -> Cause:
-    said = f"The known bug {hole.name}. {hole.title}, and the documented protocol allows that."
-    repairs = [REPAIRS[name].clause for name in hole.repairs]
+def _bug_cause(bug: ProtocolBug) -> Cause:
+    said = f"The known bug {bug.name}. {bug.title}, and the documented protocol allows that."
+    repairs = [REPAIRS[name].clause for name in bug.repairs]
     return cause_citing(said, "Missing rule, which our repair adds", repairs)

@@ -50,34 +50,36 @@ class Harm(NamedTuple):
     records: tuple[HarmedRecord, ...] = ()
 
 
-def harm_of(stage: Stepper, path: Path, law: str) -> Harm | None:
-    """Return the harm of a run whose last step violates `law`; None if clients notice none yet."""
-    if (answer := _violating_answer(stage, path, law)) is not None:
-        return harm_in_answer(answer, law)
-    if law in WITNESSES and len(path) > 1:
-        harm = WITNESSES[law](stage.cluster(path[-2]), stage.cluster(path[-1]))
+def harm_of(stage: Stepper, path: Path, invariant: str) -> Harm | None:
+    """Return the harm of a run whose last step violates `invariant`;
+    None if clients notice none yet.
+    """
+    if (answer := _violating_answer(stage, path, invariant)) is not None:
+        return harm_in_answer(answer, invariant)
+    if invariant in WITNESSES and len(path) > 1:
+        harm = WITNESSES[invariant](stage.cluster(path[-2]), stage.cluster(path[-1]))
         if harm is not None:
             return harm
-    return Harm(SYMPTOMS[law]) if law in SYMPTOMS else None
+    return Harm(SYMPTOMS[invariant]) if invariant in SYMPTOMS else None
 
 
 # The answers of a scope with clients
 
 
-def _violating_answer(stage: Stepper, path: Path, law: str) -> answers.Answer | None:
-    if law not in INVARIANTS or not isinstance(stage, ModelStepper) or not path[1:]:
+def _violating_answer(stage: Stepper, path: Path, invariant: str) -> answers.Answer | None:
+    if invariant not in INVARIANTS or not isinstance(stage, ModelStepper) or not path[1:]:
         return None
     before, after = path[-2:]
     step = next(each for each in stage.model.steps if each.name == after.step)
     if not isinstance(step.rule, JudgedRule):
         return None
     given = answers_in(step, before.parts, after.label)
-    return next((each for each in given if law in broken_invariants([each])), None)
+    return next((each for each in given if invariant in broken_invariants([each])), None)
 
 
-def harm_in_answer(answer: answers.Answer, law: str) -> Harm:
-    """Return the harm of an answer to a client that violates the guarantee `law`."""
-    text = as_sentence(describe_answer(answer, law))
+def harm_in_answer(answer: answers.Answer, invariant: str) -> Harm:
+    """Return the harm of an answer to a client that violates the guarantee `invariant`."""
+    text = as_sentence(describe_answer(answer, invariant))
     if isinstance(answer, answers.Holding):
         if answer.copies:
             return Harm(text, (HarmedRecord(Mark.EXPOSED, answer.value),))
@@ -85,16 +87,18 @@ def harm_in_answer(answer: answers.Answer, law: str) -> Harm:
         why = "None of the replicas that the control plane lists has it."
         return Harm(f"{lost} {why}", (HarmedRecord(Mark.LOST, answer.value),))
     if isinstance(answer, answers.Consumed):
-        return Harm(text, tuple(sorted(set(_misread_records(answer, law)))))
+        return Harm(text, tuple(sorted(set(_misread_records(answer, invariant)))))
     if isinstance(answer, answers.Lookup):
         return Harm(f"A client gets an outdated or false reply. {text}")
     return Harm(text)
 
 
-def _misread_records(read: answers.Consumed, law: str) -> Iterator[HarmedRecord]:
-    """Yield the records that make a read violate `law`, by checking each of them on its own."""
-    for mark, value, alone in _single_records(read, INVARIANTS[law]):
-        if not INVARIANTS[law](alone):
+def _misread_records(read: answers.Consumed, invariant: str) -> Iterator[HarmedRecord]:
+    """Yield the records that make a read violate `invariant`,
+    by checking each of them on its own.
+    """
+    for mark, value, alone in _single_records(read, INVARIANTS[invariant]):
+        if not INVARIANTS[invariant](alone):
             yield HarmedRecord(mark, value)
 
 

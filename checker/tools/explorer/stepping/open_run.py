@@ -46,7 +46,7 @@ def violations_of_run(path: stages.Path) -> dict[str, Violated]:
     found: dict[str, Violated] = {}
     for number, visit in enumerate(path):
         for each in visit.broken:
-            found.setdefault(each.law, replace(each, step=number))
+            found.setdefault(each.invariant, replace(each, step=number))
     return found
 
 
@@ -199,14 +199,14 @@ class Walk:
         if not isinstance(self.stage, stages.ModelStepper):
             return self._next_violation()
         broken = violations_of_run(self.past)
-        model = judged_by(self.stage.model, self.stage.laws.keys() - broken.keys())
+        model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
         from_here = replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=())
         options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
         report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
         if report.trace is not None:
-            moves, law = report.trace.moves, report.trace.law
+            moves, invariant = report.trace.moves, report.trace.law
             way = self.stage.replay(self.path[self.at], moves)
-            failure = self._failure(way, law.name, law.sentence, law.clause)
+            failure = self._failure(way, invariant.name, invariant.sentence, invariant.clause)
             return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. {failure}",
                 tuple(each.token for each in way[1:]),
@@ -228,10 +228,10 @@ class Walk:
         )
         return ViolationSearch(said + see * bool(known))
 
-    def _failure(self, way: stages.Path, law: str, sentence: str, clause: str) -> str:
+    def _failure(self, way: stages.Path, invariant: str, sentence: str, rule_id: str) -> str:
         """Say what goes wrong at the end of some steps, and then which property that violates."""
-        harm = harm_of(self.stage, way, law)
-        violated = f"That violates the property “{sentence.removesuffix('.')}” ({clause})."
+        harm = harm_of(self.stage, way, invariant)
+        violated = f"That violates the property “{sentence.removesuffix('.')}” ({rule_id})."
         return f"{harm.text} {violated}" if harm else violated
 
     def _next_violation(self) -> ViolationSearch:
@@ -242,7 +242,7 @@ class Walk:
         for each in violations_of_run(self.path).values():
             if each.step > self.at:
                 way = self.path[: each.step + 1]
-                failure = self._failure(way, each.law, each.sentence, each.clause)
+                failure = self._failure(way, each.invariant, each.sentence, each.clause)
                 return ViolationSearch(
                     f"Yes, at step {each.step} of this run. {failure}",
                     self.tokens[self.at : each.step],
@@ -259,7 +259,7 @@ class Walk:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
         first = next(iter(violations_of_run(self.past).values()), None)
-        breaks = None if first is None else Breaks(first.law, first.step)
+        breaks = None if first is None else Breaks(first.invariant, first.step)
         if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
             steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
@@ -267,13 +267,13 @@ class Walk:
                 replace(self.stage.case, heading=heading, steps=steps, breaks=breaks)
             )
         assert isinstance(self.stage, stages.ModelStepper), "there are two kinds"
-        if breaks is not None and breaks.law not in self.stage.laws:
+        if breaks is not None and breaks.invariant not in self.stage.invariants:
             # What never comes about is said of a whole run.
             breaks = own.breaks if own is not None and breaks.step == self.at else None
         moves = tuple(Move(each.step, each.label, each.parts) for each in self.past[1:])
-        trace = Trace(self.stage.first.parts, moves, scope_cases.NO_LAW)
-        world = setup_for(self.subject.scope, self.rule)
-        case = scope_cases.case_of(trace, world, self.stage.show, heading.name, heading.about)
+        trace = Trace(self.stage.first.parts, moves, scope_cases.NO_INVARIANT)
+        setup = setup_for(self.subject.scope, self.rule)
+        case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
         twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
         if twins and not replays_as_trace(case, trace):
             raise ExplorerError(

@@ -56,7 +56,7 @@ class ShownViolation:
     """What has gone wrong. It is never the name of an invariant, which would read as good news."""
     clause: str
     rule: str
-    """The sentence of the clause that is violated."""
+    """The sentence of the rule that is violated."""
     page: str
     cost: str
     verb: str = "goes wrong"
@@ -77,7 +77,7 @@ class Panel:
     violations: list[ShownViolation]
     notes: list[str]
     values: dict[str, str]
-    laws: list[str]
+    invariants: list[str]
     is_excused: bool = False
     """Whether the verdict is no success, although no invariant is reported as broken."""
 
@@ -188,7 +188,7 @@ class Screen:
     saved: str = ""
     is_log: bool = False
     messages: list[str] = field(default_factory=list)
-    """The messages of the current step, and the mark of a hole that opens in it."""
+    """The messages of the current step, and the mark of a bug that opens in it."""
     diagram: str = ""
     """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
     words: dict[str, str] = field(default_factory=dict)
@@ -196,15 +196,15 @@ class Screen:
     film: Film | None = None
 
 
-def clause_violation(
+def spec_rule_violation(
     step: int, sentence: str, name: str, verb: str = "goes wrong"
 ) -> ShownViolation:
-    """Return a violation of a clause, with the clause's text and the impact on users."""
-    clause = next((each for each in clauses() if each.id == name), None)
-    if clause is None:
+    """Return a violation of a rule, with the rule's text and the impact on users."""
+    spec_rule = next((each for each in clauses() if each.id == name), None)
+    if spec_rule is None:
         return ShownViolation(step, sentence, name, "", "", "", verb)
     return ShownViolation(
-        step, sentence, name, clause.sentence, clause.page, user_impact(clause), verb
+        step, sentence, name, spec_rule.sentence, spec_rule.page, user_impact(spec_rule), verb
     )
 
 

@@ -75,8 +75,8 @@ class Stepper(Protocol):
     """The interface through which the explorer executes steps, of a model or of a case file."""
 
     first: Visit
-    laws: Mapping[str, str]
-    """The invariants that are checked at each step, each mapped to its clause."""
+    invariants: Mapping[str, str]
+    """The invariants that are checked at each step, each mapped to its rule."""
     has_ranges: bool
     """Whether the picture shows the range even while there is only one range."""
 
@@ -133,14 +133,16 @@ class ModelStepper:
 
     def __init__(self, model: Model, show: Callable[[Parts], Parts]) -> None:
         self.model, self.show = model, show
-        self.laws: Mapping[str, str] = {each.name: each.clause for each in model.laws} | {
+        self.invariants: Mapping[str, str] = {each.name: each.clause for each in model.laws} | {
             each.name: each.clause for each in model.step_laws
         }
         self.has_ranges = "logs" in model.initial or "disks" in model.initial
         case = ScopeCase(Heading(""), Setup(model.name), ())
-        self._judge = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
+        self._checker = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
         self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}
-        self.first = Visit(model.initial, broken=tuple(self._judge.state_violations(model.initial)))
+        self.first = Visit(
+            model.initial, broken=tuple(self._checker.state_violations(model.initial))
+        )
 
     def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
         """Return everything that can happen next in a state, keyed by the id that links use."""
@@ -177,8 +179,8 @@ class ModelStepper:
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
-            of_step = self._judge.step_violations(step, visit.parts, after)
-            broken = (*of_step, *self._judge.state_violations(after))
+            of_step = self._checker.step_violations(step, visit.parts, after)
+            broken = (*of_step, *self._checker.state_violations(after))
             told = replay_step(step, visit.parts, Move(step.name, label, after), visit.shown)
             steps = (*visit.shown, told)
             visit.following[token] = Visit(after, token, step.name, label, broken, shown=steps)
@@ -206,21 +208,25 @@ class ModelStepper:
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
-def next_task(part: object) -> Task | None:
+def next_task(variable: object) -> Task | None:
     """If a state component is a queue of a script's actions, return the next action; else None."""
-    return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
+    return (
+        variable[0]
+        if isinstance(variable, tuple) and variable and isinstance(variable[0], Task)
+        else None
+    )
 
 
 def is_fault(step: Step, before: Parts, after: Parts) -> bool:
     """Return whether a step is a fault, such as a lost message, a restart or a damaged copy."""
 
-    def budgets(parts: Parts) -> Iterator[object]:
+    def budgets(variables: Parts) -> Iterator[object]:
         """Yield the fault budgets among the state variables that the step writes."""
         for name in step.writes:
-            if isinstance(parts[name], Left | Troubles):
-                yield [getattr(parts[name], each, 0) for each in MISHAPS]
+            if isinstance(variables[name], Left | Troubles):
+                yield [getattr(variables[name], each, 0) for each in MISHAPS]
             elif name.endswith(("faults", "restarts")):
-                yield parts[name]
+                yield variables[name]
 
     for name in step.writes:
         old, new = before[name], after[name]

@@ -1,6 +1,6 @@
 """The things that the explorer can open, called subjects.
 
-They are scopes, lessons, defects, bugs, holes, findings, assumptions and case files.
+They are scopes, lessons, defects, bugs, findings, assumptions and case files.
 """
 
 import re
@@ -22,7 +22,7 @@ from malachi_model.checker.model.cases.case_types import (
 )
 from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, HOLES, Bug
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples import assumptions
@@ -178,8 +178,8 @@ def model_of(scope: Scope, rule: str) -> Model:
     assumption = assumptions.assumption_named(rule)
     if assumption is not None and assumption.scope == scope.name:
         return assumption.build()
-    world = setup_for(scope.name, rule)
-    return scope_cases.model_and_target(world, require_scope(world.scope))[0]
+    setup = setup_for(scope.name, rule)
+    return scope_cases.model_and_target(setup, require_scope(setup.scope))[0]
 
 
 def rule_in_words(rule: str, scope: str = "") -> str:
@@ -264,7 +264,7 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
 def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
-    The name is that of a lesson, a bug, a hole, a defect, a finding, an assumption or a scope.
+    The name is that of a lesson, a bug, a defect, a finding, an assumption or a scope.
     """
     if packed_case:
         return case_subject(parse(unpack(packed_case)))
@@ -272,7 +272,10 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
         return lesson_subject(name, lessons()[name])
     if name.lower() in BUGS:
         return bug_subject(BUGS[name.lower()])
-    first_findings = {hole.name: next(iter(hole.variants)) for hole in HOLES}
+    first_findings = {
+        protocol_bug.name: next(iter(protocol_bug.variants))
+        for protocol_bug in RANKED_PROTOCOL_BUGS
+    }
     found = None if scope_named(name) else evidence_named(first_findings.get(name.lower(), name))
     if found is not None:
         return evidence_subject(found)
@@ -306,7 +309,9 @@ def bug_subject(bug: Bug) -> ExplorerSubject:
             f"{bug.name} has no run, because {bug.no_run}:"
             f" `{PROGRAM} findings {bug.name}` gives its steps in words"
         )
-    finding = finding_named(status_of(bug.hole).finding if bug.hole else bug.finding)
+    finding = finding_named(
+        status_of(bug.protocol_bug).finding if bug.protocol_bug else bug.finding
+    )
     if finding is not None:
         return finding_subject(bug, finding)
     return scenario_subject(bug) if bug.scenarios else script_subject(bug)
@@ -318,7 +323,7 @@ def finding_subject(bug: Bug, finding: Finding) -> ExplorerSubject:
         f"{bug.seen_as} This is the bug's shortest counterexample, {finding.name}:"
         f" {finding.meaning}."
     )
-    if bug.hole:
+    if bug.protocol_bug:
         about += (
             f" The command “{PROGRAM} findings {bug.name}” prints a run with the calls of today's"
             " Malachi, whose cluster and steps may differ."
@@ -342,12 +347,12 @@ def scenario_subject(bug: Bug) -> ExplorerSubject:
     assert bug.wrong_step is not None, "bugs.toml names it beside the scenarios"
     file = files("malachi_model.checker").joinpath(SCENARIOS, f"{bug.scenarios[0]}.toml")
     case = parse(file.read_text("utf-8"))
-    clause = case.heading.clauses[0]
+    rule_id = case.heading.clauses[0]
     return replace(
         case_subject(case),
         title=f"{bug.name}: {bug.title}",
         about=f"{bug.seen_as} This is the conformance scenario {case.heading.name}.",
-        failure=SavedFailure(bug.wrong_step, f"{bug.wrong_answer}.", clause, "goes wrong"),
+        failure=SavedFailure(bug.wrong_step, f"{bug.wrong_answer}.", rule_id, "goes wrong"),
     )
 
 
@@ -375,7 +380,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
     else:
         return subject
     case = parse(text)
-    assert isinstance(case, ScopeCase), "a search takes the steps of a world"
+    assert isinstance(case, ScopeCase), "a search takes the steps of a scope"
     return with_recorded_run(subject, case)
 
 
@@ -387,9 +392,9 @@ def case_subject(case: Case) -> ExplorerSubject:
     if isinstance(case, CallCase):
         subject = ExplorerSubject(name, about, "", case.plane.mode, case, failure=failure_in(case))
         return replace(subject, recorded=(NEXT,) * len(case.steps))
-    world = case.world
-    rule = world.defect or world.finding or (world.remedy + REMEDY if world.remedy else SPECIFIED)
-    return with_recorded_run(ExplorerSubject(name, about, world.scope, rule), case)
+    setup = case.setup
+    rule = setup.defect or setup.finding or (setup.remedy + REMEDY if setup.remedy else SPECIFIED)
+    return with_recorded_run(ExplorerSubject(name, about, setup.scope, rule), case)
 
 
 def failure_in(case: CallCase) -> SavedFailure | None:
@@ -430,7 +435,7 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
     with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
         run.result()
     path = stage.replay(stage.first, run.moves)
-    for each in run.departures:
+    for each in run.mismatches:
         path[min(each.step, len(run.moves))].notes += (f"Not as the case says: {each.text()}",)
     if run.broken and case.breaks is not None:
         loop = case.breaks.loop

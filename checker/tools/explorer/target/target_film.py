@@ -47,8 +47,8 @@ def frames_of(walk: TargetWalk) -> Iterator[Frame]:
     player = walk.player
     yield Frame(walk.labels[0], "start")
     for played in player.played:
-        is_breach = bool(player.breaches) and played is player.played[-1]
-        kind = "breach" if is_breach else _kind(player.network, played)
+        is_violation = bool(player.violations) and played is player.played[-1]
+        kind = "breach" if is_violation else _kind(player.network, played)
         yield Frame(wording.step_text(played), kind)
 
 
@@ -110,7 +110,7 @@ def _menu_label(walk: TargetWalk, step: Step) -> str:
 
 
 def _reasons(walk: TargetWalk) -> list[Reason]:
-    """Play a run again without its judges, and watch its last action."""
+    """Play a run again without its checkers, and watch its last action."""
     if not walk.player.played:
         return []
     *earlier, last = walk.player.played

@@ -11,9 +11,9 @@ from malachi_model.checker.model.target.invariants import (
 )
 from malachi_model.checker.model.target.invariants.statements import invariant_named
 from malachi_model.checker.model.target.invariants.truth import (
-    Breach,
     Call,
     Truth,
+    Violation,
     as_cursor,
     request_name,
     results_in,
@@ -51,8 +51,8 @@ Harmed = Iterator[tuple[Written, Mark]]
 def marks_of(player: Player) -> Marks:
     """Return the mark of each record that a run's violations have harmed."""
     found: dict[tuple[SegmentId, int], Mark] = {}
-    for breach in player.breaches:
-        for written, mark in _harmed(player, breach):
+    for violation in player.violations:
+        for written, mark in _harmed(player, violation):
             place = written.segment.id, written.offset
             found[place] = worst([mark, found.get(place, mark)]) or mark
     return found
@@ -60,12 +60,14 @@ def marks_of(player: Player) -> Marks:
 
 def lost_requests(player: Player) -> list[RequestId]:
     """Return the produces whose acknowledged records a run's violations have lost."""
-    return [each for breach in player.breaches for each in _requests(player, breach, Mark.LOST)]
+    return [
+        each for violation in player.violations for each in _requests(player, violation, Mark.LOST)
+    ]
 
 
 def wrongly_answered(player: Player) -> list[RequestId]:
     """Return the request whose reply has violated an invariant, if that is how the run ended."""
-    invariants = {invariant_named(breach.invariant) for breach in player.breaches}
+    invariants = {invariant_named(violation.invariant) for violation in player.violations}
     if invariants.isdisjoint(answer_invariants.ANSWER_INVARIANTS):
         return []
     calls = _answered_calls(player)
@@ -74,27 +76,27 @@ def wrongly_answered(player: Player) -> list[RequestId]:
     return [it.request for it in calls if any(check(player.truth, it) for check in checks)]
 
 
-def harm_sentence(player: Player, breach: Breach) -> str:
+def harm_sentence(player: Player, violation: Violation) -> str:
     """Say what has happened to which records, and then what the invariant has found."""
-    said = as_sentence(breach.harm)
-    mark = worst(mark for _, mark in _harmed(player, breach))
+    said = as_sentence(violation.harm)
+    mark = worst(mark for _, mark in _harmed(player, violation))
     if mark is None:
-        return f"{OF_INVARIANTS.get(breach.invariant, '')} {said}".lstrip()
-    names = [request_name(each) for each in _requests(player, breach, mark)]
+        return f"{OF_INVARIANTS.get(violation.invariant, '')} {said}".lstrip()
+    names = [request_name(each) for each in _requests(player, violation, mark)]
     if mark is Mark.LOST:
         return f"{loss_sentence(names)} {said}"
     return f"{OF_RECORDS[mark].format(records_named(names))} {said}"
 
 
-def _requests(player: Player, breach: Breach, wanted: Mark) -> list[RequestId]:
-    """Return the produces whose records have a mark from a breach."""
-    marked = (written for written, mark in _harmed(player, breach) if mark is wanted)
+def _requests(player: Player, violation: Violation, wanted: Mark) -> list[RequestId]:
+    """Return the produces whose records have a mark from a violation."""
+    marked = (written for written, mark in _harmed(player, violation) if mark is wanted)
     return [player.truth.origin_of(written.request) for written in marked]
 
 
-def _harmed(player: Player, breach: Breach) -> Harmed:
+def _harmed(player: Player, violation: Violation) -> Harmed:
     truth = player.truth
-    match invariant_named(breach.invariant):
+    match invariant_named(violation.invariant):
         case copy_invariants.no_acknowledged_record_lies_above_a_seal:
             yield from _above_the_last_seal(truth)
         case copy_invariants.no_acknowledged_record_is_lost:

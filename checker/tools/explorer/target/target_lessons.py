@@ -44,7 +44,7 @@ def open_lesson(name: str) -> TargetSubject:
 def _play(walk: TargetWalk, line: str) -> bool:
     """Play one line of a lesson, and return whether that was possible."""
     if line.startswith(UNTIL):
-        while not walk.player.breaches and (action := next_by_itself(walk.player)) is not None:
+        while not walk.player.violations and (action := next_by_itself(walk.player)) is not None:
             walk.play(token_of(action), action)
             if fnmatchcase(walk.labels[-1], line.removeprefix(UNTIL)):
                 return True

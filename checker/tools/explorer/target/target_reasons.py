@@ -1,6 +1,6 @@
 """Says why a node took a step, by watching the code of its role while that runs.
 
-A function of a role cites its clauses in its docstring, and a guard has its reason in a comment.
+A function of a role cites its spec rules in its docstring, and a guard has its reason in a comment.
 This module quotes those of the lines that ran. It knows no rule and no message.
 """
 
@@ -78,7 +78,7 @@ def reasons_for(network: Network, action: Action) -> list[Reason]:
     citing = [it for it in visits if it.source.cited and not it.source.is_defect]
     if not any(visit.source.cited for visit in deciding):
         deciding += citing[-1:]
-    # Of the functions that cite the same clauses, the outermost speaks for all.
+    # Of the functions that cite the same rules, the outermost speaks for all.
     outermost = {it.source.cited: it for it in deciding if not it.source.is_defect}
     chosen = [it for it in deciding if it.is_decisive or it is outermost[it.source.cited]]
     reasons = [_reason(visit, played) for visit in sorted(chosen, key=_rank)]
@@ -103,10 +103,10 @@ def _rank(visit: Visit) -> tuple[bool, bool, bool]:
 
 def _reason(visit: Visit, played: Played) -> Reason:
     source = visit.source
-    cited = [clause for clause in clauses() if clause.id in source.cited]
+    cited = [spec_rule for spec_rule in clauses() if spec_rule.id in source.cited]
     return Reason(
         sentence=source.sentence,
-        clauses=sorted(cited, key=lambda clause: -_mentions(clause, played)),
+        clauses=sorted(cited, key=lambda spec_rule: -_mentions(spec_rule, played)),
         guards=visit.guards,
         place=f"{source.name} in {source.path}",
         code=[(text, number in visit.ran) for number, text in source.lines.items()],
@@ -115,19 +115,19 @@ def _reason(visit: Visit, played: Played) -> Reason:
 
 
 def _from_the_chapter(played: Played) -> list[Reason]:
-    """Return the clause that says most about a step's messages, where the code cites none."""
-    chapter = (clause for clause in clauses() if clause.chapter == TARGET)
-    best = max(chapter, key=lambda clause: _mentions(clause, played))
+    """Return the rule that says most about a step's messages, where the code cites none."""
+    chapter = (spec_rule for spec_rule in clauses() if spec_rule.chapter == TARGET)
+    best = max(chapter, key=lambda spec_rule: _mentions(spec_rule, played))
     return [Reason(best.sentence, [best])] if _mentions(best, played) else []
 
 
-def _mentions(clause: Clause, played: Played) -> int:
-    """Count how often a clause that speaks of a step's role names the step's messages."""
+def _mentions(spec_rule: Clause, played: Played) -> int:
+    """Count how often a rule that speaks of a step's role names the step's messages."""
     role = type(played.before).__name__.lower()
     kinds = {sent.id.kind for sent in played.sent}
     if played.message is not None:
         kinds.add(type(played.message).__name__)
-    text = f"{clause.sentence} {clause.why}"
+    text = f"{spec_rule.sentence} {spec_rule.why}"
     return sum(text.count(f"`{kind}`") for kind in kinds) if f" {role} " in text else 0
 
 

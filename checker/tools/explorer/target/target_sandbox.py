@@ -42,7 +42,7 @@ def play_opening(player: Player) -> tuple[Action, ...]:
     """Play and return the steps that have already happened when the sandbox opens."""
     for _ in range(MOST_OPENING_STEPS):
         action = next_in_sandbox(player)
-        if action is None or player.breaches or len(player.truth.calls) == OPENING_REQUESTS:
+        if action is None or player.violations or len(player.truth.calls) == OPENING_REQUESTS:
             break
         player.do(action)
     return tuple(played.action for played in player.played)

@@ -10,7 +10,7 @@ from malachi_model.checker.model.target.defects.catalogue import (
 )
 from malachi_model.checker.model.target.formats.codecs import message_id_text
 from malachi_model.checker.model.target.invariants.statements import statement_of
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.simulator.actions import Deliver
 from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST, why_unknown
@@ -25,8 +25,8 @@ from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Screen,
     ScreenRequest,
     ShownViolation,
-    clause_violation,
     defect_cause,
+    spec_rule_violation,
 )
 from malachi_model.checker.tools.explorer.stepping.subjects import SPECIFIED, TARGET, MenuEntry
 from malachi_model.checker.tools.explorer.target.target_film import ROUTINE, film_of
@@ -57,7 +57,7 @@ OLD_REVISION = (
 MOST_HIDDEN = 300
 """Going on passes at most so many routine actions, in case the polling never comes to rest."""
 MOST_DRAWN = 400
-"""A diagram shows at most so many of the last steps. A phase of service has hundreds."""
+"""A diagram shows at most so many of the last steps. A liveness phase has hundreds."""
 
 
 def screen_of_target(link: Link, request: ScreenRequest) -> Screen:
@@ -160,13 +160,13 @@ def _go_on(whole: TargetWalk, frame: int, request: ScreenRequest) -> tuple[Targe
         player = whole.player
         if frame == whole.frames[-1]:
             held = [it for it in player.network.in_flight if message_id_text(it) in request.held]
-            action = None if player.breaches else next_action(player, held)
+            action = None if player.violations else next_action(player, held)
             if action is None:
-                return whole, frame, not player.breaches
+                return whole, frame, not player.violations
             whole.play(token_of(action), action)
         is_shown = request.shows_routine or not is_routine(player.network, player.played[frame])
         frame += 1
-        has_verdict = frame == whole.frames[-1] and whole.was_service_due is not None
+        has_verdict = frame == whole.frames[-1] and whole.was_liveness_required is not None
         if is_shown or has_verdict or frame in _stops(whole):
             break
     return whole, frame, False
@@ -198,7 +198,7 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Scree
         notices=[warning] * bool(warning) + [OLD_REVISION.format(revision)] * (revision != LATEST),
         at=at,
         labels=whole.labels,
-        breaking=[len(whole.steps)] * bool(whole.player.breaches),
+        breaking=[len(whole.steps)] * bool(whole.player.violations),
         noted=[],
         flags={},
         sides=_compared(now, link.beside) if link.beside else [_with_changes(now)],
@@ -215,7 +215,7 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Scree
 
 def _messages(walk: TargetWalk, film: Film) -> list[str]:
     """Return what the last action sent; after the end of the faults, all that was no routine."""
-    if walk.was_service_due is not None:
+    if walk.was_liveness_required is not None:
         phase = film.frames[walk.frames[-2] + 1 : film.frame + 1]
         return [each.label for each in phase if each.kind != ROUTINE]
     lines = [film.frames[film.frame].label] if walk.is_midway else []
@@ -242,7 +242,7 @@ def _compared(now: TargetWalk, beside: str) -> list[Panel]:
     notes = []
     if is_behind:
         notes.append(f"Under these rules, step {len(other.steps) + 1} cannot happen.")
-        if other.player.network.in_flight and not other.player.breaches:
+        if other.player.network.in_flight and not other.player.violations:
             other.take(SETTLE)
             notes[0] += " The messages in flight have arrived instead."
     elif other.player.network.nodes == now.player.network.nodes:
@@ -256,7 +256,7 @@ def _compared(now: TargetWalk, beside: str) -> list[Panel]:
 
 
 def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
-    broken = [_violation(walk, breach) for breach in walk.player.breaches]
+    broken = [_violation(walk, violation) for violation in walk.player.violations]
     verdict = verdict_of(walk)
     return Panel(
         walk.rule_in_words,
@@ -270,15 +270,15 @@ def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
     )
 
 
-def _violation(walk: TargetWalk, breach: Breach) -> ShownViolation:
-    """Return a breach with its cause. Its harm is known, so no possible cost is named."""
-    harm = harm_sentence(walk.player, breach)
-    shown = clause_violation(len(walk.steps), harm, statement_of(breach.invariant).clause)
+def _violation(walk: TargetWalk, violation: Violation) -> ShownViolation:
+    """Return a violation with its cause. Its harm is known, so no possible cost is named."""
+    harm = harm_sentence(walk.player, violation)
+    shown = spec_rule_violation(len(walk.steps), harm, statement_of(violation.invariant).clause)
     defect = target_defect_named(walk.rule)
     return replace(
         shown,
         cost="",
-        invariant=in_words(breach.invariant).removesuffix("."),
+        invariant=in_words(violation.invariant).removesuffix("."),
         cause=defect_cause(defect.name, defect.change, [defect.clause]) if defect else None,
     )
 
@@ -286,7 +286,7 @@ def _violation(walk: TargetWalk, breach: Breach) -> ShownViolation:
 def _diagram(walk: TargetWalk) -> str:
     player = walk.player
     diagram = diagram_of_run(player.network.layout, player.played[-MOST_DRAWN:])
-    notes = [harm_sentence(player, breach) for breach in player.breaches]
+    notes = [harm_sentence(player, violation) for violation in player.violations]
     if len(player.played) > MOST_DRAWN:
         notes.append(f"Only the last {MOST_DRAWN} messages and actions are drawn.")
     return sequence_svg(diagram, walk.subject.title, notes)

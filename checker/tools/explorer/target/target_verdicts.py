@@ -7,7 +7,7 @@ from malachi_model.checker.model.target.invariants.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
     no_acknowledged_record_is_lost,
 )
-from malachi_model.checker.model.target.invariants.liveness_invariants import SERVICE_INVARIANTS
+from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.statements import INVARIANTS, statement_of
 from malachi_model.checker.model.target.invariants.truth import segment_name
 from malachi_model.checker.model.target.playing.player import Player
@@ -22,7 +22,7 @@ NO_PROMISES = (
     "The guarantees do not apply to this run: acknowledged records may be lost, and liveness is"
     " not required."
 )
-SERVICE_NEEDS = (
+LIVENESS_NEEDS = (
     "Liveness is required only with every vnode, a frontend, a coordinator, and a majority of each"
     " segment's copies on running brokers."
 )
@@ -39,8 +39,8 @@ class Verdict(NamedTuple):
 def verdict_of(walk: TargetWalk) -> Verdict:
     """Return the verdict on a run, as it is after its last step."""
     player = walk.player
-    if player.breaches:
-        return Verdict(f"{counted(len(player.breaches), 'invariant')} violated")
+    if player.violations:
+        return Verdict(f"{counted(len(player.violations), 'invariant')} violated")
     short = _short_of_copies(player)
     if short.keys() & player.losses.forfeited:
         headline = "More disks or copies were lost than the protocol survives"
@@ -48,19 +48,19 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     if short:
         headline = "The protocol has listed disks that were already lost"
         return Verdict(headline, (*short.values(),), is_excused=True)
-    return _verdict_on_service(walk)
+    return _verdict_on_liveness(walk)
 
 
-def _verdict_on_service(walk: TargetWalk) -> Verdict:
+def _verdict_on_liveness(walk: TargetWalk) -> Verdict:
     network = walk.player.network
-    if walk.was_service_due is None:
+    if walk.was_liveness_required is None:
         return Verdict("No invariant is broken")
-    if walk.was_service_due:
+    if walk.was_liveness_required:
         return Verdict(
             "The cluster serves and heals, and no invariant is broken",
             ("Every valid request succeeded. Healing did all that the running brokers allow.",),
         )
-    notes = [SERVICE_NEEDS]
+    notes = [LIVENESS_NEEDS]
     if stopped := " ".join(sorted(network.stopped - network.dead)):
         notes.append(f"Still stopped: {stopped}. Restart them, and end the faults again.")
     return Verdict(
@@ -84,11 +84,11 @@ def _short_of_copies(player: Player) -> dict[SegmentId, str]:
 
 
 def invariant_lines(player: Player) -> Iterator[str]:
-    """Yield each invariant with its clause, and with its limit if it does not always apply."""
+    """Yield each invariant with its rule, and with its limit if it does not always apply."""
     has_lost_too_much = bool(_short_of_copies(player).keys() & player.losses.forfeited)
     for name, invariant in INVARIANTS.items():
         line = f"{in_words(name)} {statement_of(name).clause}"
-        if invariant in SERVICE_INVARIANTS:
+        if invariant in LIVENESS_INVARIANTS:
             line += " (only when the faults end and liveness is required)"
         elif invariant in OF_COPIES and has_lost_too_much:
             line += " (not guaranteed here, because too many copies are lost)"

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.cases import target_cases
 from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
-from malachi_model.checker.model.cases.scope_cases import NO_LAW
+from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.target.defects.catalogue import (
     TARGET_DEFECTS,
     defect_roles_in,
@@ -22,7 +22,7 @@ from malachi_model.checker.model.target.defects.catalogue import (
 from malachi_model.checker.model.target.formats.codecs import Step
 from malachi_model.checker.model.target.invariants.truth import request_name
 from malachi_model.checker.model.target.playing import wording
-from malachi_model.checker.model.target.playing.liveness import Serve, Service
+from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.liveness_options import LATER_OPTIONS
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
@@ -113,7 +113,7 @@ def open_target(name: str, packed_case: str, revision: int = LATEST) -> TargetSu
     if name.lower().startswith(TARGET):
         scope = require_scope(name)
         model = scope.build()
-        first = run_of(model, trace_of_moves(model, (), NO_LAW))
+        first = run_of(model, trace_of_moves(model, (), NO_INVARIANT))
         about = f"{scope.sentence}. Here the run may go beyond the bounds of the scope."
         return TargetSubject(
             f"Scope {name}", about, first.player.network.layout, recorded=first.script
@@ -184,7 +184,7 @@ class TargetWalk:
         """How many of the first steps are those of the stored run."""
         self.counted = 0
         """How many of the steps count towards the limit: all but routine polling."""
-        self.was_service_due: bool | None = None
+        self.was_liveness_required: bool | None = None
         """None unless the last step ended the faults."""
 
     @property
@@ -196,13 +196,13 @@ class TargetWalk:
         """Return the first actions of this run, as far as they can happen under the rule."""
         steps = bisect_right(self.frames, frame) - 1
         walk = self.again(steps, rule)
-        if len(walk.steps) < steps or walk.player.breaches:
+        if len(walk.steps) < steps or walk.player.violations:
             return walk
         with playing(walk.player, self.subject.title):
             for played in self.player.played[self.frames[steps] : frame]:
                 if not walk.player.network.is_possible(played.action):
                     break
-                walk.was_service_due = None
+                walk.was_liveness_required = None
                 walk.player.do(played.action)
         return walk
 
@@ -210,7 +210,7 @@ class TargetWalk:
         """Return the first steps of this run, as far as they can happen under the rule."""
         walk = TargetWalk(self.subject, rule or self.rule)
         for token, step in zip(self.tokens[:steps], self.steps, strict=False):
-            if walk.player.breaches or target_cases.why_impossible(walk.player, step):
+            if walk.player.violations or target_cases.why_impossible(walk.player, step):
                 break
             walk.play(token, step)
         return walk
@@ -223,10 +223,10 @@ class TargetWalk:
             raise StepError(len(self.steps) + 1, reason)
         if step == self._recorded_step():
             self.followed += 1
-        self.was_service_due = None
+        self.was_liveness_required = None
         with playing(self.player, self.subject.title):
             if isinstance(step, Serve):
-                self.was_service_due = Service(self.player, step).play()
+                self.was_liveness_required = LivenessPhase(self.player, step).play()
             else:
                 self.player.do(step)
         if isinstance(step, Serve) or not is_routine(self.player.network, self.player.played[-1]):
@@ -248,7 +248,7 @@ class TargetWalk:
     def take(self, token: str) -> None:
         """Take the choice with this id. Raises ExplorerError if it is not offered."""
         if token == SETTLE:
-            while self.player.network.in_flight and not self.player.breaches:
+            while self.player.network.in_flight and not self.player.violations:
                 oldest = actions.Deliver(next(iter(self.player.network.in_flight)))
                 self.play(token_of(oldest), oldest)
             return
@@ -262,12 +262,12 @@ class TargetWalk:
     def _linkable_steps(self) -> Iterator[Step]:
         """Yield the steps that a user can choose, and the one that the workload may take."""
         yield from (offer.step for offer in self.offers())
-        is_working = self.subject.has_workload and not self.player.breaches
+        is_working = self.subject.has_workload and not self.player.violations
         if is_working and (request := target_sandbox.next_request(self.player)) is not None:
             yield request
 
     def take_stored_run(self) -> None:
-        """Take the steps of the stored run, up to its first breach."""
+        """Take the steps of the stored run, up to its first violation."""
         # A link that names each step outlives a change of the lesson, or of the sandbox's opening.
         names_steps = self.subject.lesson or self.subject.has_workload
         while (step := self._recorded_step()) is not None:
@@ -280,8 +280,8 @@ class TargetWalk:
         return wording.line_text(step)
 
     def choices(self) -> list[Choice]:
-        """Return what can happen next. After a breach, that is nothing."""
-        if self.player.breaches or self.is_midway:
+        """Return what can happen next. After a violation, that is nothing."""
+        if self.player.violations or self.is_midway:
             return []
         found = []
         stored = self._recorded_step()
@@ -304,14 +304,14 @@ class TargetWalk:
 
     def _recorded_step(self) -> Step | None:
         """Return the next step of the stored run, unless the user has left that."""
-        is_followed = self.followed == len(self.steps) and not self.player.breaches
+        is_followed = self.followed == len(self.steps) and not self.player.violations
         left = self.subject.recorded[len(self.tokens) : len(self.tokens) + 1]
         return left[0] if is_followed and left else None
 
     def offers(self) -> Iterator[Offer]:
         """Yield the steps that a user can choose."""
         player = self.player
-        if player.breaches or self.is_midway:
+        if player.violations or self.is_midway:
             return
         yield from (Offer(MESSAGES, actions.Deliver(each)) for each in player.network.in_flight)
         reserved = target_sandbox.WORKING_CLIENTS if self.subject.has_workload else ()

@@ -1,6 +1,6 @@
 """Describes what users may suffer when an invariant breaks.
 
-The description depends on the property in `spec/properties.md` that the invariant's clause
+The description depends on the property in `spec/properties.md` that the invariant's rule
 supports.
 """
 
@@ -38,15 +38,15 @@ OF_CHAPTERS = {
     "healing": "S5",
     "reading": "S16",
 }
-"""The default property of each chapter, for clauses that cite no property themselves.
+"""The default property of each chapter, for rules that cite no property themselves.
 
 The properties are in `spec/properties.md`. Chapters that are not listed use S21, the property about
 frontends' views.
 """
 
 
-def user_impact(clause: Clause) -> str:
-    """Describe what users may observe if a clause is violated."""
+def user_impact(spec_rule: Clause) -> str:
+    """Describe what users may observe if a rule is violated."""
     costs = {name: cost for names, cost in COSTS.items() for name in names.split()}
-    named = (*clause.properties, OF_CHAPTERS.get(clause.chapter, "S21"))
+    named = (*spec_rule.properties, OF_CHAPTERS.get(spec_rule.chapter, "S21"))
     return next(costs[each] for each in named if each in costs)

@@ -1,7 +1,7 @@
 """Converts a model state to a `DrawnCluster`: views, stored logs and messages in flight.
 
-The parts (named components) of a state are recognised by the types of their values, so a new scope
-needs no code here. A part of an unknown type is shown as it is in counterexamples.
+The variables of a state are recognised by the types of their values, so a new scope needs no code
+here. A part of an unknown type is shown as it is in counterexamples.
 """
 
 import re
@@ -15,7 +15,7 @@ from malachi_model.checker.model.malachi.cluster.open_search import Budget
 from malachi_model.checker.model.malachi.cluster.state import Callers, Surroundings, Task
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.mechanisms import fencecore
-from malachi_model.checker.model.malachi.mechanisms import variables as part
+from malachi_model.checker.model.malachi.mechanisms import variables as state_types
 from malachi_model.checker.model.malachi.scopes.building import initial_view
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
@@ -190,7 +190,7 @@ def message_of(
             says = f"stored at {format_span(last - body.count + 1, last)}"
         case Sealed(end):
             says = f"refused, the log ends at {end}"
-        case Latch(end) | part.Closed(end):
+        case Latch(end) | state_types.Closed(end):
             says = f"ends at {end}"
         case _:
             says = "failed"
@@ -198,13 +198,15 @@ def message_of(
     return MessageInFlight(frontend, title, body.segment_id, says, answer is not None)
 
 
-def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
+def cluster_of(variables: Parts, show: Callable[[Parts], Parts]) -> DrawnCluster:
     """Convert a model state to a `DrawnCluster`. `show` formats variables of unknown types."""
-    if any(isinstance(each, fencecore.Store) for each in parts.values()):
-        return _fencecore_cluster(parts)
-    cluster = DrawnCluster(now=NOW, is_scripted=is_cluster(parts))
-    cluster.frontends = {name: each for name, each in parts.items() if isinstance(each, Frontend)}
-    for name, value in parts.items():
+    if any(isinstance(each, fencecore.Store) for each in variables.values()):
+        return _fencecore_cluster(variables)
+    cluster = DrawnCluster(now=NOW, is_scripted=is_cluster(variables))
+    cluster.frontends = {
+        name: each for name, each in variables.items() if isinstance(each, Frontend)
+    }
+    for name, value in variables.items():
         owner = re.split(r"[./]", name)[0]
         if name in cluster.frontends or (value is None and name != "coordinator"):
             continue
@@ -222,9 +224,11 @@ def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> boo
     match value:
         case View() if cluster.plane is None:
             cluster.plane = value
-        case part.Copies() | Log() if copy := COPY.fullmatch(name):
-            segment_id = part.segment_of(int(copy[3]))
-            held = cluster.copies[segment_id._replace(range_id=part.range_of(int(copy[2] or 0)))]
+        case state_types.Copies() | Log() if copy := COPY.fullmatch(name):
+            segment_id = state_types.segment_of(int(copy[3]))
+            held = cluster.copies[
+                segment_id._replace(range_id=state_types.range_of(int(copy[2] or 0)))
+            ]
             if isinstance(value, Log):
                 held[copy[1] or PRIMARY] = value
             else:
@@ -251,16 +255,20 @@ def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> boo
 def _add_batch_or_fence(cluster: DrawnCluster, owner: str, name: str, value: Hashable) -> bool:
     """Add a state component to `cluster` if it is a fence or a batch; return whether it was."""
     match value:
-        case part.Fence(roll, closed):
+        case state_types.Fence(roll, closed):
             cluster.messages.append(message_of(owner, name, roll, closed))
             return True
-        case part.Sent(dispatch) | part.Answered(dispatch) | part.Orphan(dispatch):
-            reply = value.reply if isinstance(value, part.Answered) else None
+        case (
+            state_types.Sent(dispatch)
+            | state_types.Answered(dispatch)
+            | state_types.Orphan(dispatch)
+        ):
+            reply = value.reply if isinstance(value, state_types.Answered) else None
             cluster.messages.append(message_of(owner, name, dispatch, reply))
-            told = "never answered" if isinstance(value, part.Orphan) else "not answered yet"
-        case part.Held():
+            told = "never answered" if isinstance(value, state_types.Orphan) else "not answered yet"
+        case state_types.Held():
             told = f"held by {owner} until its fence is answered"
-        case part.Failed():
+        case state_types.Failed():
             told = "failed"
         case Acknowledged():
             cluster.acknowledge(value)
@@ -344,26 +352,26 @@ def _add_other_state(
         {small_model_text(key): small_model_text(shown(each)) for key, each in said.items()},
     )
     match value:
-        case part.Reading(left, view, is_recovering):
+        case state_types.Reading(left, view, is_recovering):
             cluster.reads += [] if view is None else [(owner, view)]
             facts[LEFT][f"refreshes of {owner}"] = str(left)
             facts[owner] |= {"recovery": "due"} if is_recovering else {}
-        case part.Reads(left, begun):
+        case state_types.Reads(left, begun):
             cluster.reads += [(owner, each.view) for each in begun]
             facts[LEFT][f"refreshes of {owner}"] = str(left)
-        case part.Reshaping(fence=fence):
+        case state_types.Reshaping(fence=fence):
             if value.is_under_way or value.is_done:
                 facts[owner]["split or merge"] = "; ".join(words.values())
             _add_batch_or_fence(cluster, owner, name, fence)
-        case part.Consumer(range_id, cursor, asked):
+        case state_types.Consumer(range_id, cursor, asked):
             cluster.cursors.append((name, range_id, cursor))
             page = asked and asked.answer
             cluster.pages += [(range_id, cursor, page)] if isinstance(page, vocabulary.Page) else []
             facts[CONSUMERS] |= (
                 {} if asked is None else {f"page for {name}": page_in_words(asked.answer)}
             )
-        case part.Reader():
-            cluster.cursors.append((name, part.RANGE, value.cursor))
+        case state_types.Reader():
+            cluster.cursors.append((name, state_types.RANGE, value.cursor))
             cluster.delivered |= {
                 StoredRecord(each.segment_id, each.record.offset or 0, each.record.value)
                 for each in value.delivered
@@ -371,13 +379,13 @@ def _add_other_state(
             facts[CONSUMERS]["was given"] = (
                 format_records(e.record for e in value.delivered) or "nothing"
             )
-        case part.Told(_, reply):
+        case state_types.CommandResult(_, reply):
             facts[owner] |= {f"call {name}": reply.name} if isinstance(reply, Refusal) else {}
         case _ if name.startswith("coordinator"):
             facts[COORDINATOR][name.removeprefix("coordinator") or "now"] = "; ".join(
                 words.values()
             )
-        case _ if type(value) is int or isinstance(value, part.Left | part.Troubles):
+        case _ if type(value) is int or isinstance(value, state_types.Left | state_types.Troubles):
             facts[LEFT] |= {key.removesuffix("left").strip(): each for key, each in words.items()}
         case _:
             is_idle = value == frozenset() or (owner == "o" and isinstance(value, bool))
@@ -409,41 +417,41 @@ An entry has the message's name, its text, and whether it is a reply.
 """
 
 
-def _fencecore_cluster(parts: Mapping[str, Any]) -> DrawnCluster:
+def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
     """Convert a state of the FenceCore model to a `DrawnCluster`.
 
     FenceCore stores plain integers where other models store the values of the reference.
     """
-    cluster, size = DrawnCluster(_fencecore_view(parts["cp"])), vocabulary.ByteSize(0)
-    for name in (each.removeprefix("view ") for each in parts if each.startswith("view ")):
-        head, owed = parts[f"cached {name}"], parts[f"owed {name}"]
-        heads = [] if head is None else [Head(part.segment_of(head), Offset(0), size, ())]
-        view = _fencecore_view(parts[f"view {name}"])
-        offsets: Map[RangeId, Offset] = Map({part.RANGE: parts[f"next {name}"]})
-        opened = Map((part.RANGE, each) for each in heads)
-        cluster.frontends[name] = Frontend(Options(part.PRIMARY), view, offsets, opened)
+    cluster, size = DrawnCluster(_fencecore_view(variables["cp"])), vocabulary.ByteSize(0)
+    for name in (each.removeprefix("view ") for each in variables if each.startswith("view ")):
+        head, owed = variables[f"cached {name}"], variables[f"owed {name}"]
+        heads = [] if head is None else [Head(state_types.segment_of(head), Offset(0), size, ())]
+        view = _fencecore_view(variables[f"view {name}"])
+        offsets: Map[RangeId, Offset] = Map({state_types.RANGE: variables[f"next {name}"]})
+        opened = Map((state_types.RANGE, each) for each in heads)
+        cluster.frontends[name] = Frontend(Options(state_types.PRIMARY), view, offsets, opened)
         cluster.facts[name] |= {} if owed is None else {"owes": f"a fence of s{owed}"}
-    for seq, listed in enumerate(parts["cp"]):
-        each, store = part.segment_of(seq), parts[f"store s{seq}"]
+    for seq, listed in enumerate(variables["cp"]):
+        each, store = state_types.segment_of(seq), variables[f"store s{seq}"]
         end = listed.start + store.appended
         latch = Latch(end, size) if store.is_fenced else None
         records = (vocabulary.Record(None, b"record"),) * store.appended
         cluster.copies[each][PRIMARY] = Log(listed.start, records, latch)
         cluster.acknowledged |= {
-            StoredRecord(each, listed.start + n, b"record") for n in parts[f"acked s{seq}"]
+            StoredRecord(each, listed.start + n, b"record") for n in variables[f"acked s{seq}"]
         }
         cluster.messages += [
             MessageInFlight(
                 f"f{owner}", "batch", each, f"stored at offset {offset}", is_answer=True
             )
-            for offset, owner in enumerate(parts[f"pending s{seq}"], listed.start)
+            for offset, owner in enumerate(variables[f"pending s{seq}"], listed.start)
             if owner is not None
         ]
         cluster.messages += [
             MessageInFlight(name, title, each, says.format(end), is_answer)
             for name in cluster.frontends
             for channel, (title, says, is_answer) in CHANNELS.items()
-            for _ in range(parts[f"{channel} {name} s{seq}"])
+            for _ in range(variables[f"{channel} {name} s{seq}"])
         ]
     return cluster
 
@@ -452,10 +460,16 @@ def _fencecore_view(listed: fencecore.Segments) -> View:
     """Convert the segments of the `fencecore` model to a view that lists them."""
     segments = Map(
         (
-            part.segment_of(seq),
-            Segment(part.RANGE, part.PRIMARY, Offset(each.start), State.SEALED, Count(each.length))
+            state_types.segment_of(seq),
+            Segment(
+                state_types.RANGE,
+                state_types.PRIMARY,
+                Offset(each.start),
+                State.SEALED,
+                Count(each.length),
+            )
             if each.is_sealed
-            else Segment(part.RANGE, part.PRIMARY, Offset(each.start)),
+            else Segment(state_types.RANGE, state_types.PRIMARY, Offset(each.start)),
         )
         for seq, each in enumerate(listed)
     )

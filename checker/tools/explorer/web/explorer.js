@@ -225,12 +225,12 @@ function rulesHeading({ rules }, index) {
     button("Go on under these rules", () => go({ swap: true })), button("Close", () => go({ beside: "" }))));
 }
 
-function verdictOf({ verdict, violations, notes, laws, is_excused }) {
+function verdictOf({ verdict, violations, notes, invariants, is_excused }) {
   const [first, ...others] = violations;
   return make("div",
     folded(`verdict ${violations.length ? "bad" : shown.is_log || is_excused ? "" : "good"}`, verdict, () => shown.is_log ?
-      [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
-      [make("p", "These invariants are checked at each step:"), make("ul", laws.map((each) => make("li", each)))]),
+      [make("p", prose("`malachi-model judge` reports:")), make("pre", invariants.join("\n"))] :
+      [make("p", "These invariants are checked at each step:"), make("ul", invariants.map((each) => make("li", each)))]),
     first && violation(first),
     others.length && make("details more",
       make("summary", `${others.length} more violation${others.length > 1 ? "s" : ""} in this run`),

@@ -23,7 +23,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     source_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import model_named
@@ -56,22 +56,26 @@ HIDING = {
     "a_consumer_gets_only_what_was_produced_for_its_keys",
 }
 SECTIONS = ["Context", "Plan", "Risks and open questions", "Verification", "PR"]
-HOLES = [each for each in BUGS.values() if each.hole]
+BUGS_OF_THE_DESIGN = [each for each in BUGS.values() if each.protocol_bug]
 
 
 def scripts_of(bug):
     """The scopes of the bug's findings that are reachable in today's Malachi."""
-    return [each.scope for each in reachable_findings(bug.hole) if each.scope]
+    return [each.scope for each in reachable_findings(bug.protocol_bug) if each.scope]
 
 
-def test_the_bugs_are_the_reachable_holes_and_the_deviations_that_are_not_fixed():
+def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_not_fixed():
     deviations = [*FIXED, *(name for each in BUGS.values() for name in each.deviations)]
     scenarios = {name for each in BUGS.values() for name in each.scenarios}
 
-    assert {it.name for it in HOLES} == {it.name for it in CAUSES if status_of(it).is_reachable}
+    assert {it.name for it in BUGS_OF_THE_DESIGN} == {
+        it.name for it in PROTOCOL_BUGS if status_of(it).is_reachable
+    }
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
-    assert all(it.hole or it.scenarios or model_commands(it) or it.no_run for it in BUGS.values())
+    assert all(
+        it.protocol_bug or it.scenarios or model_commands(it) or it.no_run for it in BUGS.values()
+    )
     assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
 
 
@@ -82,8 +86,8 @@ def test_every_place_is_a_function_in_a_file_at_a_commit():
 
 
 @pytest.mark.slow_except(every=9)
-@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
-def test_a_hole_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug):
+@pytest.mark.parametrize("bug", BUGS_OF_THE_DESIGN, ids=lambda each: each.name)
+def test_a_bug_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug):
     broken = {name for scope in scripts_of(bug) for name in shortest_run(scope).broken}
 
     assert bug.hides == bool(broken & HIDING)
@@ -276,8 +280,8 @@ def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_on
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=6)
-@pytest.mark.parametrize("bug", HOLES, ids=lambda each: each.name)
-def test_a_hole_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
+@pytest.mark.parametrize("bug", BUGS_OF_THE_DESIGN, ids=lambda each: each.name)
+def test_a_bug_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
     """`python -m bench.cross_checks.adoption` searches all scopes after each step."""
     (step,) = (each for each in PLAN.values() if bug.name in each.closes)
 
@@ -346,7 +350,7 @@ def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_man
     assert f"`{name}`" in summary.partition("\n")[0]
 
 
-def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
+def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):
     """`test_released.py` compares the rows of the findings, so their searches are left out."""
     monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
     monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
@@ -356,12 +360,12 @@ def test_json_has_every_hole_bug_and_step_without_all(capsys, monkeypatch):
 
     validator("findings").validate(report)
     sizes = [len(each) for each in (report["causes"], report["bugs"], report["plan"])]
-    assert sizes == [len(CAUSES), len(BUGS), len(PLAN)]
+    assert sizes == [len(PROTOCOL_BUGS), len(BUGS), len(PLAN)]
     assert report["today"]["findings"].keys() == STATUSES.keys()
 
 
 @pytest.mark.slow
-def test_a_named_hole_shows_its_place_and_its_runs_only_with_all(capsys):
+def test_a_named_bug_shows_its_place_and_its_runs_only_with_all(capsys):
     assert run(["findings", "closed-head"]) == 0
     short = capsys.readouterr().out
     assert run(["findings", "closed-head", "--all"]) == 0
@@ -382,7 +386,7 @@ def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
     assert run(["run", str(tmp_path)]) == 0
 
 
-def test_a_bug_that_is_no_hole_selects_no_finding(capsys):
+def test_a_bug_that_is_no_protocol_bug_selects_no_finding(capsys):
     assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 
@@ -402,7 +406,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
     assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
-    codes = [0] if bug.hole else [int(it.startswith("check")) for it in model_commands(bug)]
+    codes = [0] if bug.protocol_bug else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
     assert "holds except for" not in capsys.readouterr().out
 

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.core import findings as command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.open_bugs import hole_verdicts
+from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
@@ -88,7 +88,7 @@ def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, 
     assert sum(assert_described_in_order(each["closed_by"]) for each in report["causes"])
 
 
-def test_explain_and_findings_describe_the_repairs_of_a_bug_hole_or_finding_in_that_order():
+def test_explain_and_findings_describe_the_repairs_of_a_bug_or_finding_in_that_order():
     texts = [" ".join(facts_of(each).values()) for each in SUBJECTS.values()]
     texts += [" ".join(text for _, text in finding_facts(each)) for each in FINDINGS]
 
@@ -128,7 +128,7 @@ def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
 def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
     documented = ProbeResults({each.scenario.id: "documented" for each in probes()})
 
-    lacking = [each.reason.partition("It lacks ")[2] for each in hole_verdicts(documented)]
+    lacking = [each.reason.partition("It lacks ")[2] for each in bug_verdicts(documented)]
 
     assert max(each.count(",") for each in lacking) > 2
     for each in lacking:

@@ -6,8 +6,12 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import HOLES
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, CAUSES, Likelihood
+from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ASSUMED,
+    PROTOCOL_BUGS,
+    Likelihood,
+)
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, finding_named
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -18,38 +22,40 @@ from malachi_model.checker.search.breadth_first import search
 
 
 def test_every_finding_has_one_line_in_causes_toml():
-    placed = [*ASSUMED, *(name for cause in CAUSES for name in cause.variants)]
+    placed = [*ASSUMED, *(name for bug in PROTOCOL_BUGS for name in bug.variants)]
 
     assert sorted(placed) == sorted(each.name for each in FINDINGS)
-    assert all(each.variants and each.likelihood in get_args(Likelihood) for each in CAUSES)
+    assert all(each.variants and each.likelihood in get_args(Likelihood) for each in PROTOCOL_BUGS)
 
 
 @pytest.mark.slow_except(every=6)
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize(
-    "cause",
-    [each for each in CAUSES if each.likelihood != "not in production"],
-    ids=lambda cause: cause.name,
+    "bug",
+    [each for each in PROTOCOL_BUGS if each.likelihood != "not in production"],
+    ids=lambda bug: bug.name,
 )
-def test_a_bug_that_is_claimed_for_production_occurs_in_raft_mode(cause):
-    first = finding_named(next(iter(cause.variants)))
-    model = model_with(first.scope, {}, tempting=first.law, is_raft=True)
+def test_a_bug_that_is_claimed_for_production_occurs_in_raft_mode(bug):
+    first = finding_named(next(iter(bug.variants)))
+    model = model_with(first.scope, {}, tempting=first.invariant, is_raft=True)
 
-    assert len(search(judged_by(model, {first.law})).trace.moves) <= first.steps
+    assert len(search(judged_by(model, {first.invariant})).trace.moves) <= first.steps
 
 
 def test_a_finding_that_drops_an_assumption_violates_the_invariant_of_that_assumption():
     assert [
-        name for name, each in assumed_findings().items() if finding_named(name).law != each.law
+        name
+        for name, each in assumed_findings().items()
+        if finding_named(name).invariant != each.invariant
     ] == []
 
 
-def test_the_descriptions_have_each_hole_once_and_name_every_finding():
+def test_the_descriptions_have_each_bug_once_and_name_every_finding():
     text = " ".join(" ".join(all_descriptions()).split())
-    places = [text.index(f"{each.name}: {each.title}") for each in HOLES]
+    places = [text.index(f"{each.name}: {each.title}") for each in RANKED_PROTOCOL_BUGS]
 
     assert places == sorted(places)
-    assert all(text.count(cause.way) == 1 for cause in CAUSES)
+    assert all(text.count(bug.way) == 1 for bug in PROTOCOL_BUGS)
     assert {each.name for each in FINDINGS} <= set(text.split())
     assert all(f"{name} [fixed," in text for name in ("F62", "F65"))
     assert all(f"{name} [impossible," in text for name in ("F25", "F22", "F29"))
@@ -62,14 +68,14 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
     assert run(["findings", "F22", "F35", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 
-    (cause,) = report["causes"]
-    assert (cause["name"], report["assumed"]) == ("refused-command", {"F35": "A6"})
-    assert f"cause: {cause['title']}" in said
+    (bug,) = report["causes"]
+    assert (bug["name"], report["assumed"]) == ("refused-command", {"F35": "A6"})
+    assert f"cause: {bug['title']}" in said
     assert "malachi-model assumptions A6" in said
 
 
 @pytest.mark.slow
-def test_the_name_of_a_hole_selects_its_findings(capsys):
+def test_the_name_of_a_bug_selects_its_findings(capsys):
     assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
 
     report = json.loads(capsys.readouterr().out)

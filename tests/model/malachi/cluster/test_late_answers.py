@@ -25,10 +25,10 @@ def broken(rules, *first, together=()):
 def due_after(*acts):
     """Run the actions, and return the values that frontend f2 is then required to serve."""
     model = scripted_model("", Script(acts, (), ()), 0, RAFT)
-    parts = dict(model.initial)
-    while ways := [way for step in model.steps for way in step.rule(*parts.values())]:
-        parts = dict(zip(parts, ways[0].values, strict=True))
-    return sorted(each.value for each in parts["history"].exposures["f2"].due)
+    variables = dict(model.initial)
+    while ways := [way for step in model.steps for way in step.rule(*variables.values())]:
+        variables = dict(zip(variables, ways[0].values, strict=True))
+    return sorted(each.value for each in variables["history"].exposures["f2"].due)
 
 
 @both_protocols

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES, hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, protocol_bug_of
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
@@ -115,7 +115,7 @@ def test_the_default_check_judges_harm_from_six_starts_and_the_deep_one_with_rep
         script = settings_named(name).script
         assert (script.acts, settings_named(name).faults) == (3 - (script.messages == "apart"), 1)
         assert recorded_counts()[name].keys() >= HARMS
-        assert not parse_name(name).repairs or "hole" not in " ".join(recorded_counts()[name])
+        assert not parse_name(name).repairs or "bug " not in " ".join(recorded_counts()[name])
 
 
 def test_the_deep_check_judges_harm_in_400_000_states_with_three_acts():
@@ -141,7 +141,7 @@ def orders_in(name):
         for step in range(1, len(space.steps)):
             for _, after, _, option, _ in space.moves(state, step):
                 kind = MECHANISMS.get(option.work.task.name) if step == ACT else None
-                if kind and after != state and state[0].parts[0] and len(begun) == 1:
+                if kind and after != state and state[0].variables[0] and len(begun) == 1:
                     overlaps.add((begun[0], kind))
                 found = after, ((*begun, kind) if kind and after != state else begun)
                 if found not in seen:
@@ -185,38 +185,42 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )
 def test_a_finding_is_excused_by_its_own_bug_and_disappears_with_the_repairs(finding):
-    hole = hole_of(finding.name)
-    others = [each.name for each in CAUSES if each is not hole and each.name != "missing-copy"]
+    bug = protocol_bug_of(finding.name)
+    others = [
+        each.name for each in PROTOCOL_BUGS if each is not bug and each.name != "missing-copy"
+    ]
 
-    passed = search(model_with(finding.scope, {}, findings=[hole.name, "closed-head"]))
+    passed = search(model_with(finding.scope, {}, findings=[bug.name, "closed-head"]))
     repaired = search(
-        scope_named(with_repairs(finding.scope, with_dependencies(hole.repairs))).build()
+        scope_named(with_repairs(finding.scope, with_dependencies(bug.repairs))).build()
     )
 
-    assert (passed.verdict, hole.name in passed.but_for) == ("holds", True)
-    assert (repaired.verdict, hole.name in repaired.but_for) == ("holds", False)
-    if finding.name not in {"F65", "F72", "F81"}:  # they open a second hole with the same harm
+    assert (passed.verdict, bug.name in passed.but_for) == ("holds", True)
+    assert (repaired.verdict, bug.name in repaired.but_for) == ("holds", False)
+    if finding.name not in {"F65", "F72", "F81"}:  # they open a second bug with the same harm
         assert search(model_with(finding.scope, {}, findings=others)).verdict == "broken"
 
 
 def test_a_violation_that_no_known_bug_explains_is_reported():
     lost = {"append": lambda append, log, records: (log, append(log, records)[1])}
 
-    report = search(model_with("open-empty:acts=1", lost, findings=[each.name for each in CAUSES]))
+    report = search(
+        model_with("open-empty:acts=1", lost, findings=[each.name for each in PROTOCOL_BUGS])
+    )
 
     assert report.trace.law.name == "no_acknowledged_record_is_lost"
 
 
 @pytest.mark.slow
-def test_the_report_counts_the_breaches_of_each_hole(capsys):
+def test_the_report_counts_the_violations_of_each_bug(capsys):
     assert run(["check", "open-single", "--format", "json"]) == Exit.OK
     report = json.loads(capsys.readouterr().out)
 
     validator("check").validate(report)
     (scope,) = report["scopes"]
     recorded = recorded_counts()["open-single"]
-    holes = ("late-move", "missing-copy", "unanswered-removal")
-    assert scope["holes"] == {each: int(recorded[f"hole {each}"].judged) for each in holes}
+    bugs = ("late-move", "missing-copy", "unanswered-removal")
+    assert scope["holes"] == {each: int(recorded[f"bug {each}"].judged) for each in bugs}
 
 
 @pytest.mark.parametrize(

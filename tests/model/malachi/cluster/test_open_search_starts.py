@@ -23,12 +23,12 @@ def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
     assert scope_named(start).level is Level.QUICK
 
 
-def test_a_defect_behind_a_hole_shows_in_the_count_of_that_hole():
+def test_a_defect_behind_a_bug_shows_in_the_count_of_that_bug():
     changes = {"replay_journal": replay_keeps_only_the_last_commit_of_a_group}
 
     report = search(
         model_with("open-grouped", changes, findings=tolerated_findings("open-grouped"))
     )
 
-    recorded = recorded_counts()["open-grouped"]["hole stale-replay"].judged
+    recorded = recorded_counts()["open-grouped"]["bug stale-replay"].judged
     assert dict(report.known)["stale-replay"] > int(recorded)

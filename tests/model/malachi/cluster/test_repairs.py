@@ -1,4 +1,4 @@
-"""The repaired protocol: each repair does what its clause says, and none can be left out."""
+"""The repaired protocol: each repair does what its rule says, and none can be left out."""
 
 import re
 from dataclasses import replace
@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import (
     REPAIRS,
     add_repairs,
@@ -38,8 +38,8 @@ from malachi_model.spec.commands import (
 )
 from malachi_model.spec.replies import Ok, Refusal
 
-WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
-"""It notes which holes open, and lets nothing pass."""
+WATCHFUL = Tolerance(tuple((each.name, ()) for each in PROTOCOL_BUGS))
+"""It notes which bugs open, and lets nothing pass."""
 SHOWN_IN = {
     "fetch-topic": "empty",
     "no-replay": "operated:kinds=commit+topic+refresh",
@@ -68,30 +68,34 @@ SHOWN_IN = {
 }
 """The start, and the kinds of acts, with which the open search misses each repair."""
 NO_SPARE = {"any-replica", "confirm-end"}
-"""The audit heals these holes away if a broker is spare."""
+"""The audit heals these bugs away if a broker is spare."""
 
 
-def strictly(name, rules=None, laws=(), **settings):
+def strictly(name, rules=None, invariants=(), **settings):
     """Search a named script with no known bug excused, optionally for some invariants only."""
-    world = settings_named(name)
+    scope_settings = settings_named(name)
     model = scripted_model(
-        name, replace(world.script, **settings), world.faults, rules or rules_of(name), WATCHFUL
+        name,
+        replace(scope_settings.script, **settings),
+        scope_settings.faults,
+        rules or rules_of(name),
+        WATCHFUL,
     )
-    return search(judged_by(model, laws) if laws else model)
+    return search(judged_by(model, invariants) if invariants else model)
 
 
 @pytest.mark.slow_except("enough-fences")
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("repair", REPAIRS)
-def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
+def test_without_one_repair_the_open_search_finds_its_bug_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
 
     name = f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}"
 
-    report = strictly(name, laws=HARMS, **({"brokers": 3} if repair in NO_SPARE else {}))
+    report = strictly(name, invariants=HARMS, **({"brokers": 3} if repair in NO_SPARE else {}))
 
     opened = report.trace.moves[-1].parts["history"].holes
-    assert [each for each in CAUSES if each.name in opened and repair in each.repairs]
+    assert [each for each in PROTOCOL_BUGS if each.name in opened and repair in each.repairs]
 
 
 @pytest.mark.slow
@@ -123,7 +127,7 @@ def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, gold
     assert len(scripts) > 60
     assert [each.name for each in scripts if strictly(each.name).verdict != "holds"] == []
     assert {
-        parse_name(each.name).world: "".join(REPAIRS.keys() - parse_name(each.name).repairs)
+        parse_name(each.name).base: "".join(REPAIRS.keys() - parse_name(each.name).repairs)
         for each in scripts
         if "without" in each.name
     } == refused
@@ -133,20 +137,20 @@ def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, gold
     golden("check", capsys.readouterr().err, *refused)
 
 
-def test_the_chapter_the_holes_and_the_code_name_the_same_repairs():
+def test_the_chapter_the_bugs_and_the_code_name_the_same_repairs():
     rows = re.findall(r"(?m)^\| `(.+?)` \| (\S+) \|.+?\|.+?\|(.*?)\|", page("repairs"))
 
     assert [
-        (name, clause, tuple(re.findall("`(.+?)`", needs))) for name, clause, needs in rows
+        (name, rule_id, tuple(re.findall("`(.+?)`", needs))) for name, rule_id, needs in rows
     ] == [(each.name, each.clause, each.needs) for each in REPAIRS.values()]
     assert all(clause_of(each.clause).sentence for each in REPAIRS.values())
-    assert {(each.hole, each.repair) for _, each in OPENINGS} == {
-        (each.name, repair) for each in CAUSES for repair in each.repairs
+    assert {(each.protocol_bug, each.repair) for _, each in OPENINGS} == {
+        (each.name, repair) for each in PROTOCOL_BUGS for repair in each.repairs
     }
-    assert {repair for each in CAUSES for repair in each.repairs} == REPAIRS.keys()
+    assert {repair for each in PROTOCOL_BUGS for repair in each.repairs} == REPAIRS.keys()
 
 
-# Each clause, as a short run
+# Each rule, as a short run
 
 
 class Played:
@@ -156,15 +160,15 @@ class Played:
         script = Script(first=acts, together=together, last=last, **settings)
         model = scripted_model("", script, 0, add_repairs(RAFT))
         assert search(model).trace is None
-        self.parts, self.said = dict(model.initial), []
-        while ways := [way for step in model.steps for way in step.rule(*self.parts.values())]:
+        self.variables, self.said = dict(model.initial), []
+        while ways := [way for step in model.steps for way in step.rule(*self.variables.values())]:
             self.said.append(ways[0].label)
-            self.parts = dict(zip(self.parts, ways[0].values, strict=True))
+            self.variables = dict(zip(self.variables, ways[0].values, strict=True))
         self.last = self.said[-1].partition(": ")[2]
 
     def listed(self, who="control"):
         """Each segment of a view: range, sequence, start, length and replicas."""
-        view = self.parts[who] if who == "control" else self.parts[who].view
+        view = self.variables[who] if who == "control" else self.variables[who].view
         return [
             (each.range_id.seq, each.seq, one.start_offset, one.length, " ".join(one.replica_set))
             for each, one in sorted(merged(view).segments.items())
@@ -180,7 +184,7 @@ def test_a_reply_updates_the_view_of_its_own_topic_only():
     run = Played("f2 creates u", "f2 produces a0", "f1 rolls", "f1 produces b0")
 
     assert run.listed("f1") == run.listed() == [(0, 0, 0, 1, "b1"), (0, 1, 1, None, "b1")]
-    assert [*merged(run.parts["f1"].view).topics] == ["t"]
+    assert [*merged(run.variables["f1"].view).topics] == ["t"]
 
 
 def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
@@ -259,7 +263,7 @@ def test_a_record_without_a_majority_is_not_served(learns):
 
 def test_a_recovery_takes_only_an_end_that_no_silent_replica_can_change():
     """[REP-6]"""
-    segment = next(iter(merged(Played(*WRITTEN, **THREE).parts["control"]).segments.values()))
+    segment = next(iter(merged(Played(*WRITTEN, **THREE).variables["control"]).segments.values()))
 
     assert repairs.durable_end(segment, {"b1": 5, "b2": 4, "b3": 2}) == 4
     assert repairs.durable_end(segment, {"b1": 5, "b2": 5}) == 5
@@ -322,7 +326,7 @@ def test_a_head_keeps_its_replicas_in_the_log_and_in_the_cache():
     run = Played(*WRITTEN, "f1 tries to move r0.s0 to b2", "f1 produces q0", brokers=2)
 
     assert run.listed() == [(0, 0, 0, None, "b1")]
-    assert [each.replica_set for each in run.parts["f1"].heads.values()] == [("b1",)]
+    assert [each.replica_set for each in run.variables["f1"].heads.values()] == [("b1",)]
 
 
 def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
@@ -365,7 +369,7 @@ def test_a_late_move_of_a_head_is_refused_after_its_seal():
 )
 def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, moves, is_taken):
     """[REP-15]"""
-    view = Played("f1 produces p0", *["f1 rolls"][:is_sealed]).parts["control"]
+    view = Played("f1 produces p0", *["f1 rolls"][:is_sealed]).variables["control"]
     (segment,) = merged(view).segments
     command = ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
 
@@ -378,7 +382,7 @@ def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, mov
 )
 def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, seals, moves):
     """[REP-15]"""
-    front = Played("f1 produces p0", *acts).parts["f1"]
+    front = Played("f1 produces p0", *acts).variables["f1"]
     (segment,) = merged(front.view).segments
     plan = *[SealSegment(segment, 1, 52, 0)][:seals], SetSegmentReplicas(segment, ("b2",))
 
@@ -437,7 +441,10 @@ def test_copies_that_nobody_lists_are_deleted_and_no_others():
     )
 
     held = [
-        each for one in run.parts["disks"].values() for log in one.values() for each in log.records
+        each
+        for one in run.variables["disks"].values()
+        for log in one.values()
+        for each in log.records
     ]
     assert [each.value for each in held] == [b"q0"]
 

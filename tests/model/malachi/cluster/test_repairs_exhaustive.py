@@ -1,4 +1,4 @@
-"""The small pure rules of the repairs, against a brute-force reading of their clauses."""
+"""The small pure rules of the repairs, against a brute-force reading of their spec rules."""
 
 from itertools import combinations, permutations, product
 
@@ -10,7 +10,7 @@ from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.commands import SealSegment, SetSegmentReplicas
-from malachi_model.spec.laws import repairs as laws
+from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal, Sealed
 from malachi_model.spec.values import replace
@@ -64,7 +64,7 @@ def test_a_recovery_ends_where_a_majority_holds_whatever_the_silent_replicas_hav
         end = possible.pop() if len(possible) == 1 else None
 
         assert repairs.durable_end(head, answers) == end, answers
-        assert not heard[0] or laws.a_recovery_takes_what_a_majority_holds(head, answers, end)
+        assert not heard[0] or invariants.a_recovery_takes_what_a_majority_holds(head, answers, end)
 
 
 @each_size

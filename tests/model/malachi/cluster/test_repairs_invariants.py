@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import (
     REPAIRS,
     add_repairs,
@@ -18,9 +18,9 @@ from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import (
     build_skipping,
-    build_without_laws,
+    build_without_invariants,
+    invariant_names_of,
     judged_by,
-    law_names_of,
 )
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
@@ -33,7 +33,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.reference import vnodes
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import CreateTopic
-from malachi_model.spec.laws import repairs as laws
+from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import Eof, Records, Refusal
 
@@ -104,10 +104,12 @@ def latch_without_the_start(remove, copy):
 
 SLIPS = {
     "a roll does not wait for the tail": Slip(
-        laws.every_majority_has_a_copy_up_to_a_seal, run(*LAGGING, "f1 rolls", **THREE), "may_seal"
+        invariants.every_majority_has_a_copy_up_to_a_seal,
+        run(*LAGGING, "f1 rolls", **THREE),
+        "may_seal",
     ),
     "a doubt is not told": Slip(
-        laws.an_unconfirmed_end_is_not_hidden_behind_an_empty_page,
+        invariants.an_unconfirmed_end_is_not_hidden_behind_an_empty_page,
         run(
             *WRITTEN,
             "f1 produces q0",
@@ -120,21 +122,23 @@ SLIPS = {
         changes={"is_in_doubt": lambda *_: False},
     ),
     "a version is not counted": Slip(
-        laws.each_command_of_an_operator_makes_a_new_version,
+        invariants.each_command_of_an_operator_makes_a_new_version,
         run("f1 binds t to nothing"),
         changes={"count_version": lambda _, versions, *_given: versions},
     ),
     "a version is not compared": Slip(
-        laws.no_command_lands_on_a_later_version, listed("client-late-binding"), "is_outdated"
+        invariants.no_command_lands_on_a_later_version, listed("client-late-binding"), "is_outdated"
     ),
     "an order is always obeyed": Slip(
-        laws.no_order_deletes_the_copy_of_a_later_move, listed("client-late-removal"), "may_clear"
+        invariants.no_order_deletes_the_copy_of_a_later_move,
+        listed("client-late-removal"),
+        "may_clear",
     ),
     "a copy forgets its move": Slip(
-        laws.a_new_replica_knows_its_move, listed("client-late-removal"), "with_move"
+        invariants.a_new_replica_knows_its_move, listed("client-late-removal"), "with_move"
     ),
     "a name is free at once": Slip(
-        laws.no_old_head_takes_a_batch_once_its_name_is_used_again,
+        invariants.no_old_head_takes_a_batch_once_its_name_is_used_again,
         replace(
             listed("client-late-wipe"),
             brokers=2,
@@ -144,81 +148,81 @@ SLIPS = {
         "is_name_free",
     ),
     "a refusal brings nothing": Slip(
-        laws.a_reply_leaves_the_logs_copy_of_its_topic,
+        invariants.a_reply_leaves_the_logs_copy_of_its_topic,
         run("f1 produces p0", "f2 produces q0"),
         changes={"bring": only_on_success},
     ),
     "a failed split drops the view": Slip(
-        laws.a_reply_leaves_the_logs_copy_of_its_topic,
+        invariants.a_reply_leaves_the_logs_copy_of_its_topic,
         run("f1 splits r0", "f2 splits r0"),
         "split_range",
     ),
     "a refused seal drops the view": Slip(
-        laws.a_reply_leaves_the_logs_copy_of_its_topic,
+        invariants.a_reply_leaves_the_logs_copy_of_its_topic,
         run(*WRITTEN, "t is held by its vnode", "f1 rolls"),
         "record_fence",
     ),
     "an older read wins": Slip(
-        laws.a_refresh_keeps_what_replies_brought_and_replays_nothing,
+        invariants.a_refresh_keeps_what_replies_brought_and_replays_nothing,
         run(together=(("f1 refreshes",), ("f1 produces a0 at once",))),
         "install",
     ),
     "a binding that changes no view is not journaled": Slip(
-        laws.a_topic_that_a_reply_brought_is_journaled,
+        invariants.a_topic_that_a_reply_brought_is_journaled,
         run("f1 binds t to zones", "f2 binds t to anywhere", "f1 binds t to zones"),
         "bind_topic_policy",
     ),
     "a commit that changes no view is not journaled": Slip(
-        laws.a_topic_that_a_reply_brought_is_journaled,
+        invariants.a_topic_that_a_reply_brought_is_journaled,
         run(*(f"f{at} commits r0 at 0.{at} for g" for at in (1, 2, 1))),
         "commit_offset",
     ),
     "a new vnode loses its topic": Slip(
-        laws.a_topic_outlives_a_silent_vnode, listed("client-new-vnode"), "put_cache"
+        invariants.a_topic_outlives_a_silent_vnode, listed("client-new-vnode"), "put_cache"
     ),
     "a segment opens at the counter": Slip(
-        laws.a_segment_is_registered_at_the_listed_edge,
+        invariants.a_segment_is_registered_at_the_listed_edge,
         run("f1 produces p0", "f1 rolls", "f2 refreshes its view", "f2 produces q0"),
         "produce_plan",
     ),
     "a refusal is forgotten": Slip(
-        laws.a_sealed_refusal_is_remembered,
+        invariants.a_sealed_refusal_is_remembered,
         run(*WRITTEN, "f1 rolls", "f2 produces i0"),
         "forget_sealed",
     ),
     "a blocking produce forgets its refusal": Slip(
-        laws.a_sealed_refusal_is_remembered,
+        invariants.a_sealed_refusal_is_remembered,
         run(*WRITTEN, "f1 rolls", "f2 produces i0 and waits"),
         "produce",
     ),
     "a plan ignores the refusal": Slip(
-        laws.a_refused_producer_tries_the_next_segment_first,
+        invariants.a_refused_producer_tries_the_next_segment_first,
         run(*WRITTEN, "f1 rolls, but seal_segment is lost", "f2 produces i0", "f2 produces j0"),
         "produce_plan",
     ),
     "a history is read to the counter": Slip(
-        laws.no_record_is_served_at_or_above_the_horizon,
+        invariants.no_record_is_served_at_or_above_the_horizon,
         run(*LAGGING, "the history is read through f1", **THREE),
         "stream_history",
     ),
     "a recovery believes the primary": Slip(
-        laws.a_recovery_takes_what_a_majority_holds,
+        invariants.a_recovery_takes_what_a_majority_holds,
         run(*LAGGING, "f2 recovers", **THREE),
         "recovered_end",
     ),
     "the mark is one too high": Slip(
-        laws.a_majority_holds_what_a_frontend_takes_for_durable,
+        invariants.a_majority_holds_what_a_frontend_takes_for_durable,
         run("f1 produces p0", **THREE),
         changes={"adopt_offsets": one_too_high},
     ),
     "a late seal lowers the horizon": Slip(
-        laws.a_read_reaches_what_is_known_to_be_durable,
+        invariants.a_read_reaches_what_is_known_to_be_durable,
         listed("client-late-seal-no-head"),
         "read_consume",
     ),
     **{
         f"{call} ends an ancestor at the counter": Slip(
-            laws.an_ancestor_ends_at_its_listed_edge,
+            invariants.an_ancestor_ends_at_its_listed_edge,
             run(*WRITTEN, *UNSEEN, "f2 refreshes its view", line),
             call,
         )
@@ -229,17 +233,17 @@ SLIPS = {
         )
     },
     "an unrecovered range is read by offset": Slip(
-        laws.every_kind_of_read_refuses_an_unrecovered_range,
+        invariants.every_kind_of_read_refuses_an_unrecovered_range,
         run("f1 produces p0", "b1 stops", "f2 refreshes", "each offset is read through f2"),
         "read",
     ),
     "only the primary is asked": Slip(
-        laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails,
+        invariants.a_sealed_record_is_read_from_any_replica_or_the_read_fails,
         run(*WRITTEN, "f1 rolls", "b1 stops", "the consumer reads through f1", **THREE),
         "read_consume",
     ),
     "one eof outvotes the errors": Slip(
-        laws.a_sealed_record_is_read_from_any_replica_or_the_read_fails,
+        invariants.a_sealed_record_is_read_from_any_replica_or_the_read_fails,
         run(
             *("f1 produces p0, but it misses b3", "f1 rolls", "b1 stops", "b2 stops"),
             "the consumer reads through f1",
@@ -248,41 +252,45 @@ SLIPS = {
         changes={"read_consume": one_eof_outvotes_the_errors},
     ),
     "the last segment goes with its edge": Slip(
-        laws.a_range_keeps_its_edge, run("f1 produces p0", "f1 rolls", "f1 drops r0.s0"), "command"
+        invariants.a_range_keeps_its_edge,
+        run("f1 produces p0", "f1 rolls", "f1 drops r0.s0"),
+        "command",
     ),
     "a deleted topic is forgotten": Slip(
-        laws.no_range_id_is_given_twice, run("f1 deletes t"), "command"
+        invariants.no_range_id_is_given_twice, run("f1 deletes t"), "command"
     ),
     "only the owner remembers": Slip(
-        laws.no_range_id_is_given_twice, run(*REMADE), changes={"command": only_the_owner_remembers}
+        invariants.no_range_id_is_given_twice,
+        run(*REMADE),
+        changes={"command": only_the_owner_remembers},
     ),
     "a commit moves back": Slip(
-        laws.a_commit_that_would_move_its_group_back_is_refused,
+        invariants.a_commit_that_would_move_its_group_back_is_refused,
         run("f1 commits r0 at 0.0 for g", "f2 commits r0 at start for g"),
         "command",
     ),
     "a head moves": Slip(
-        laws.an_active_segment_keeps_its_replicas,
+        invariants.an_active_segment_keeps_its_replicas,
         run("f1 produces p0", "f1 tries to move r0.s0 to b2", brokers=2),
         "command",
     ),
     "a head follows a lost move": Slip(
-        laws.a_cached_head_has_the_listed_replicas,
+        invariants.a_cached_head_has_the_listed_replicas,
         run("f1 produces p0", "f1 moves r0.s0 to b2, but set_segment_replicas is lost", brokers=2),
         "apply_heal_reply",
     ),
     "a move names nothing": Slip(
-        laws.a_move_names_what_its_sender_saw,
+        invariants.a_move_names_what_its_sender_saw,
         run("f1 produces p0", "f1 moves r0.s0 to b2", brokers=2),
         "apply_heal_reply",
     ),
     "a late move is taken": Slip(
-        laws.a_move_replaces_only_what_its_sender_saw,
+        invariants.a_move_replaces_only_what_its_sender_saw,
         run("f1 produces p0", "f1 rolls", LATE_MOVE, "f1 replaces b1 by b3 in r0.s0", brokers=3),
         "command",
     ),
     "only all followers close a head": Slip(
-        laws.a_fenced_follower_closes_its_head,
+        invariants.a_fenced_follower_closes_its_head,
         run(
             *("f1 produces p0", "f1 fails over from b1, but the fence does not reach b3"),
             "f1 looks for orphaned fences",
@@ -292,32 +300,34 @@ SLIPS = {
     ),
     **{
         f"{rule} needs a majority": Slip(
-            laws.a_failover_goes_on_exactly_with_enough_fences,
+            invariants.a_failover_goes_on_exactly_with_enough_fences,
             run("f1 produces p0", "b2 stops and f1 fails over", brokers=2, replicas=2),
             rule,
         )
         for rule in ("may_fence", "failover_candidates", "failover_plan")
     },
     "one fence of three is enough": Slip(
-        laws.a_failover_goes_on_exactly_with_enough_fences,
+        invariants.a_failover_goes_on_exactly_with_enough_fences,
         run("f1 produces p0", "b2 stops", "b1 stops and f1 fails over", **THREE),
         changes={"may_fence": lambda *_: True},
     ),
     "a deleted copy is forgotten": Slip(
-        laws.a_deleted_copy_stays_fenced_at_its_end, run("f1 produces p0", "f1 deletes t"), "remove"
+        invariants.a_deleted_copy_stays_fenced_at_its_end,
+        run("f1 produces p0", "f1 deletes t"),
+        "remove",
     ),
     "a deleted copy answers eof": Slip(
-        laws.a_deleted_copy_stays_fenced_at_its_end,
+        invariants.a_deleted_copy_stays_fenced_at_its_end,
         run("f1 produces p0", "f1 deletes t"),
         changes={"remove": latch_without_the_start},
     ),
     "an orphan stays": Slip(
-        laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record,
+        invariants.a_sweep_deletes_exactly_the_copies_without_a_listed_record,
         run("f1 produces p0", "f1 rolls", "f1 deletes r0.s0", "f1 finds what is older than 9"),
         "orphans",
     ),
     "the sweep sees only the three newest segments": Slip(
-        laws.each_step_is_one_that_the_proof_allows,
+        invariants.each_step_is_one_that_the_proof_allows,
         run(
             *(it for n in "pqrs" for it in (f"f1 produces {n}0", "f1 rolls")),
             "f1 finds what is older than 9",
@@ -325,22 +335,22 @@ SLIPS = {
         changes={"orphans": lambda _, __, stored: tuple(sorted(stored)[:-3])},
     ),
     "a seal lies below what is committed": Slip(
-        laws.each_step_is_one_that_the_proof_allows,
+        invariants.each_step_is_one_that_the_proof_allows,
         run("f1 produces p0", "f1 rolls"),
         changes={"fence": lambda fence, log: (fence(log)[0], log.start, 0)},
     ),
     "a mark lies above what is committed": Slip(
-        laws.each_step_is_one_that_the_proof_allows,
+        invariants.each_step_is_one_that_the_proof_allows,
         run("f1 produces p0"),
         changes={"adopt_offsets": one_too_high},
     ),
     "a consumer is served above the mark": Slip(
-        laws.each_step_is_one_that_the_proof_allows,
+        invariants.each_step_is_one_that_the_proof_allows,
         run(*LAGGING, "the consumer reads through f1", **THREE),
         changes={"read_consume": lambda _, *given: RAFT.read_consume(*given)},
     ),
     "a head is swept": Slip(
-        laws.a_sweep_deletes_exactly_the_copies_without_a_listed_record,
+        invariants.a_sweep_deletes_exactly_the_copies_without_a_listed_record,
         run("f1 produces p0", "f1 finds what is older than 9"),
         changes={"orphans": lambda _, __, stored: tuple(stored)},
     ),
@@ -374,13 +384,13 @@ def test_each_repair_has_an_invariant_a_monitor_and_a_faulty_version():
     assert {each.invariant for each in SLIPS.values()} == invariants
 
 
-def test_no_hole_excuses_the_invariant_of_a_repair():
-    assert not {name for each in CAUSES for name in each.breaks} & OF_REPAIRS.keys()
+def test_no_bug_excuses_the_invariant_of_a_repair():
+    assert not {name for each in PROTOCOL_BUGS for name in each.breaks} & OF_REPAIRS.keys()
 
 
-def clauses_in(scope):
+def spec_rules_in(scope):
     """The repairs whose invariants are checked in the named scope."""
-    names = law_names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
+    names = invariant_names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
     return {OWNERS[clause_cited(OF_REPAIRS[each])] for each in names}
 
 
@@ -388,15 +398,15 @@ def clauses_in(scope):
 def test_an_invariant_is_in_force_with_its_repair_and_what_that_needs(repair):
     names = with_dependencies([repair])
 
-    assert clauses_in(f"open-single:repairs={'+'.join(names)}") == {*names}
-    assert clauses_in(f"open-single-repaired:without={repair}") == {
+    assert spec_rules_in(f"open-single:repairs={'+'.join(names)}") == {*names}
+    assert spec_rules_in(f"open-single-repaired:without={repair}") == {
         each for each in REPAIRS if repair not in with_dependencies([each])
     }
 
 
 def test_the_documented_protocol_has_none_and_today_has_those_of_its_own_fixes():
-    assert clauses_in("open-single") == set()
-    assert clauses_in("open-single:callers=today") == {*ADOPTED, "read-horizon"}
+    assert spec_rules_in("open-single") == set()
+    assert spec_rules_in("open-single:callers=today") == {*ADOPTED, "read-horizon"}
 
 
 def test_an_invariant_of_a_repair_can_be_left_out_by_name():
@@ -407,7 +417,7 @@ def test_an_invariant_of_a_repair_can_be_left_out_by_name():
         return scripted_model("", slip.script, 0, rules)
 
     assert search(build()).trace.law.name == slip.invariant.__name__
-    assert search(build_without_laws(build, [slip.invariant.__name__])).verdict == "holds"
+    assert search(build_without_invariants(build, [slip.invariant.__name__])).verdict == "holds"
 
 
 def test_a_simulation_does_not_blame_a_faulty_repair_on_a_known_bug(monkeypatch):

@@ -11,7 +11,7 @@ from malachi_model.checker.model.common import scopes_file
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster import settings
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.building import (
     build_model,
     reject_impossible_faults,
@@ -33,8 +33,8 @@ def built(tmp_path, monkeypatch):
     def build(text):
         file.write_bytes(text.encode())
         script = Script(**read_entries()["mine"]["world"]["script"])
-        model = build_model("mine", World(script=script), RAFT)
-        reject_impossible_faults("mine", World(script=script), RAFT)
+        model = build_model("mine", ScopeSettings(script=script), RAFT)
+        reject_impossible_faults("mine", ScopeSettings(script=script), RAFT)
         return model
 
     return build
@@ -98,8 +98,8 @@ def test_the_unreliable_setting_lists_exactly_the_faults_that_the_code_injects()
 
 def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):
     script = Script(last=("f1 refreshes, but the batch is lost",))
-    world = replace(settings_by_name()["client-roll"], script=script, faults=0)
-    monkeypatch.setitem(settings_by_name(), "client-mine", world)
+    settings = replace(settings_by_name()["client-roll"], script=script, faults=0)
+    monkeypatch.setitem(settings_by_name(), "client-mine", settings)
 
     assert run(["check", "client-forgotten", "client-mine", "--no-cache"]) == Exit.USAGE
     out, err = capsys.readouterr()
@@ -113,10 +113,12 @@ def test_a_script_is_not_searched_with_unknown_sizes(capsys, golden):
 
 
 @pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize("law", ["a_wrong_request_is_refused", "no_record_expires_before_its_time"])
-def test_the_run_that_explains_an_invariant_of_harm_can_be_seen_again(law, capsys):
-    run(["explain", law])
+@pytest.mark.parametrize(
+    "invariant", ["a_wrong_request_is_refused", "no_record_expires_before_its_time"]
+)
+def test_the_run_that_explains_an_invariant_of_harm_can_be_seen_again(invariant, capsys):
+    run(["explain", invariant])
     told = capsys.readouterr().out
 
     assert run(re.search("See it again: malachi-model (.*)", told)[1].split()) == Exit.OK
-    assert f"This violates {law}" in capsys.readouterr().out
+    assert f"This violates {invariant}" in capsys.readouterr().out

@@ -1,4 +1,4 @@
-"""Today's callers as a setting of the cluster, and what `findings` says of each hole with them."""
+"""Today's callers as a setting of the cluster, and what `findings` says of each bug with them."""
 
 import json
 from dataclasses import replace
@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT
@@ -60,13 +60,15 @@ def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is
 @pytest.mark.parametrize(
     "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
 )
-def test_a_reachable_finding_opens_a_hole_that_its_repairs_close(status):
+def test_a_reachable_finding_opens_a_bug_that_its_repairs_close(status):
     found = shortest_run(status.scope)
     moments = found.moments
-    opened = {it.name for each in moments for it in each.facts if isinstance(it, facts.HoleOpened)}
+    opened = {
+        it.name for each in moments for it in each.facts if isinstance(it, facts.BugTriggered)
+    }
     repairs = with_dependencies(status.repairs)
 
-    assert any({*each.repairs} & {*repairs} for each in CAUSES if each.name in opened)
+    assert any({*each.repairs} & {*repairs} for each in PROTOCOL_BUGS if each.name in opened)
     assert shortest_run(f"{status.scope},repairs={'+'.join(repairs)}") is None
 
 
@@ -131,7 +133,7 @@ def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_
 @pytest.mark.slow_except(every=5)
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("start", ["single", "expired", "pair", "empty", "rolled"])
-def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
+def test_the_open_search_finds_only_bugs_that_are_listed_as_reachable(start):
     assert search(scope_named(f"open-{start}:callers=today,acts=2").build()).trace is None
 
 
@@ -176,7 +178,7 @@ def test_the_checklist_has_every_question_and_fits_one_page(capsys):
 
 def test_the_checklist_asks_for_each_assumption_that_an_invariant_rests_on():
     asked = {each["of"]: each for part in PARTS for each in part["questions"]}
-    needed = {each.name for each in ASSUMPTIONS if each.law}
+    needed = {each.name for each in ASSUMPTIONS if each.invariant}
 
     assert needed - asked.keys() == {"A18"}  # F14 asks what makes up for it
     assert not any(STATUSES[name].is_reachable for name in asked.keys() - needed)

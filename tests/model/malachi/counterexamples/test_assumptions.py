@@ -27,10 +27,10 @@ from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.truth import Acknowledged
 from tests.support.outputs.schemas import validator
 
-RESTED_ON = [each for each in ASSUMPTIONS if each.law is not None]
-HELD_ALL_THE_SAME = [each for each in ASSUMPTIONS if each.law is None]
+RESTED_ON = [each for each in ASSUMPTIONS if each.invariant is not None]
+HELD_ALL_THE_SAME = [each for each in ASSUMPTIONS if each.invariant is None]
 SMALL = 40_000
-"""Larger worlds are searched by the command, and not by a test."""
+"""Larger scopes are searched by the command, and not by a test."""
 
 
 @pytest.mark.slow_except(every=7)
@@ -40,7 +40,7 @@ def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -
     trace = search(assumption.build()).trace
 
     assert trace is not None
-    assert (trace.law.name, len(trace.moves)) == (assumption.law, assumption.steps)
+    assert (trace.law.name, len(trace.moves)) == (assumption.invariant, assumption.steps)
     steps = replay_steps(assumption.build(), trace)
     assert steps[-1].label in trace_report(scope_of(assumption), trace, "again", steps)
 
@@ -62,11 +62,11 @@ def test_dropping_an_unneeded_assumption_violates_nothing_at_the_recorded_size(
 
 
 @pytest.mark.parametrize("assumption", ASSUMPTIONS, ids=lambda each: each.name)
-def test_an_assumption_rests_on_a_clause_and_names_a_scope(assumption: Assumption) -> None:
+def test_an_assumption_rests_on_a_rule_and_names_a_scope(assumption: Assumption) -> None:
     assert clause_of(assumption.clause).sentence
     assert scope_named(assumption.scope) is not None
-    assert (assumption.law is None) == (assumption.states is not None)
-    assert (assumption.law is None) == (assumption.steps is None)
+    assert (assumption.invariant is None) == (assumption.states is not None)
+    assert (assumption.invariant is None) == (assumption.steps is None)
     assert assumption.clients_see
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.core import findings as findings_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import hole_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, SuspectedArea
 from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.calls.rules import Rules as SharedRules
@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.counterexamples.findings import (
     try_remedy,
 )
 from malachi_model.checker.model.malachi.mechanisms.goals import every_batch_is_acknowledged
-from malachi_model.checker.model.malachi.scopes.building import build_model as shared_world
+from malachi_model.checker.model.malachi.scopes.building import build_model as shared_settings
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
@@ -39,7 +39,7 @@ from malachi_model.spec.replies import CommandReply, Refusal
 from tests.support.outputs.schemas import validator
 
 LARGE = 45_000
-"""Larger worlds are searched by `malachi-model findings --remedies` alone."""
+"""Larger scopes are searched by `malachi-model findings --remedies` alone."""
 
 
 def remedy_of(finding: Finding) -> Remedy:
@@ -55,7 +55,7 @@ SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 @pytest.mark.slow_except("F64")
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
-def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) -> None:
+def test_a_remedy_keeps_the_invariant_and_breaks_only_what_it_names(finding: Finding) -> None:
     closed = try_remedy(finding, finding.scope)
 
     assert closed is not None
@@ -84,8 +84,8 @@ def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
     assert all(each.reason for each in (*remedy.gives_up, *remedy.leaves))
 
 
-def test_every_finding_has_a_remedy_or_belongs_to_a_hole_with_repairs() -> None:
-    assert all(each.remedy or hole_of(each.name).repairs for each in FINDINGS)
+def test_every_finding_has_a_remedy_or_belongs_to_a_bug_with_repairs() -> None:
+    assert all(each.remedy or protocol_bug_of(each.name).repairs for each in FINDINGS)
 
 
 def small(name: str) -> Finding:
@@ -116,26 +116,27 @@ def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golde
     left = problems_of(with_remedy(finding, leaves=(held,)))
 
     assert (len(left), left[0]) == (2, given_up)
-    golden("findings", left, held.law)
+    golden("findings", left, held.invariant)
 
 
 def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
     finding = small("F29")
-    nothing = partial(model_with_invariant, finding.law, "authoritative", {}, {})
+    nothing = partial(model_with_invariant, finding.invariant, "authoritative", {}, {})
 
     (problem,) = problems_of(with_remedy(finding, build=nothing))
 
-    golden("findings", problem, finding.law)
+    golden("findings", problem, finding.invariant)
 
 
-def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
+def test_a_remedy_that_breaks_another_invariant_is_a_problem() -> None:
     """[RFR-8] Whoever installs nothing takes no view back, and learns nothing either."""
     finding = small("F20")
     frozen = {"install": lambda _, front, *_read: front}
 
     problems = problems_of(
         with_remedy(
-            finding, build=partial(model_with_invariant, finding.law, "authoritative", frozen, {})
+            finding,
+            build=partial(model_with_invariant, finding.invariant, "authoritative", frozen, {}),
         )
     )
 
@@ -243,26 +244,26 @@ def only_what_took(_newest: View, held: View, request: Command, reply: CommandRe
 
 @pytest.mark.slow
 def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes() -> None:
-    """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no law."""
+    """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no invariant."""
     found = finding_named("F6")
     assert found is not None
-    world = settings_named("batches-raft")
-    assert world is not None
-    slots = world.batch_variables
+    settings = settings_named("batches-raft")
+    assert settings is not None
+    slots = settings.batch_variables
     goal = Goal("all", slots, lambda *values: every_batch_is_acknowledged(values))
     told = replace(remedy_of(found).build("batches-raft"), goals=(goal,), expected_dead=frozenset())
-    less = shared_world("batches-raft", world, SharedRules(bring=only_what_took))
+    less = shared_settings("batches-raft", settings, SharedRules(bring=only_what_took))
 
     with_it = search(told)
     without = search(replace(less, laws=(), step_laws=(), goals=(goal,)))
 
-    assert [law.name for law in with_it.laws if law.verdict == "broken"] == []
+    assert [invariant.name for invariant in with_it.laws if invariant.verdict == "broken"] == []
     assert with_it.goals[0].reached
     assert not without.goals[0].reached
 
 
 @pytest.mark.parametrize(
-    ("scope", "law", "steps"),
+    ("scope", "invariant", "steps"),
     [
         ("read-short", "a_page_delivers_what_is_stored_between_its_cursors", 4),
         (
@@ -273,15 +274,15 @@ def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes
     ],
 )
 def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
-    scope: str, law: str, steps: int
+    scope: str, invariant: str, steps: int
 ) -> None:
-    world = scope_named(scope)
-    assert world is not None
+    settings = scope_named(scope)
+    assert settings is not None
 
-    trace = search(world.build()).trace
+    trace = search(settings.build()).trace
 
     assert trace is not None
-    assert (trace.law.name, len(trace.moves)) == (law, steps)
+    assert (trace.law.name, len(trace.moves)) == (invariant, steps)
 
 
 def test_a_counterexample_without_a_fix_does_not_pass_beside_one_with_a_fix(capsys, monkeypatch):

@@ -16,7 +16,7 @@ from malachi_model.checker.versions.patching import code_patches, patched
 
 LIST = Path(__file__).parents[3] / "data/reported_bugs.toml"
 FAULTS = tomllib.loads(LIST.read_text("utf-8"))["fault"]
-NOTICED = [each for each in FAULTS if "law" in each]
+NOTICED = [each for each in FAULTS if "invariant" in each]
 
 
 def put_in(fault):
@@ -36,7 +36,7 @@ def test_a_default_scope_notices_a_reported_fault(fault):
     scope = scope_named(fault["scope"])
 
     with put_in(fault):
-        trace = search(judged_by(scope.build(), {fault["law"]})).trace
+        trace = search(judged_by(scope.build(), {fault["invariant"]})).trace
 
     assert scope.level is Level.QUICK
     assert trace is not None
@@ -44,5 +44,5 @@ def test_a_default_scope_notices_a_reported_fault(fault):
 
 def test_90_percent_of_reported_bugs_are_caught_and_70_percent_by_harm_to_clients():
     assert len(NOTICED) >= 0.9 * len(FAULTS) >= 18
-    assert sum(each["law"] in HARMS for each in NOTICED) >= 0.7 * len(FAULTS)
+    assert sum(each["invariant"] in HARMS for each in NOTICED) >= 0.7 * len(FAULTS)
     assert all(each["unnoticed"] for each in FAULTS if each not in NOTICED)

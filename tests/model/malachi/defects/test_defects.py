@@ -1,4 +1,4 @@
-"""Every named defect is caught, by the law that is to catch it, at its known length."""
+"""Every named defect is caught, by the invariant that is to catch it, at its known length."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.support.searches.shared_searches import report_of
 @pytest.mark.slow_except(every=6)
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
-def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect) -> None:
+def test_a_named_defect_is_caught_by_its_invariant_at_its_known_length(defect: Defect) -> None:
     trace = report_of(defect.name).trace
 
     assert trace is not None

@@ -32,7 +32,7 @@ from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Har
 from malachi_model.checker.model.malachi.fixes.local_fixes import CHANGES, todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import KINDS, added_harms, harms_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import world_of
+from malachi_model.checker.model.malachi.scopes.naming import settings_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import option_verdict
 from malachi_model.checker.search.explore import search
@@ -86,7 +86,7 @@ def test_the_search_finds_the_harm_of_a_half_done_sweep_without_a_stored_run_or_
 @pytest.mark.parametrize("option", options_of(BUGS["counter-off-edge"]), ids=lambda it: it.letter)
 def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
     table = tomllib.loads((ROOT / "tests/data/half-sweep.toml").read_text("utf-8"))
-    script = world_of("half-sweep", table["half-sweep"]["world"], {}).script
+    script = settings_of("half-sweep", table["half-sweep"]["world"], {}).script
 
     def is_harmful(changes):
         return bool(search(scripted_model("sweep", script, 0, todays_rules_with(changes))).trace)

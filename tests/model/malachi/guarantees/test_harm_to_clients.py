@@ -1,4 +1,4 @@
-"""The worlds with clients, and what the seeded faults do to these clients."""
+"""The scopes with clients, and what the seeded faults do to these clients."""
 
 import json
 import random
@@ -14,7 +14,11 @@ from malachi_model.checker.model.malachi.cluster.open_search import ACT, START
 from malachi_model.checker.model.malachi.cluster.scripts import actors_of, parse_task
 from malachi_model.checker.model.malachi.cluster.state import record_named
 from malachi_model.checker.model.malachi.cluster.stepping import UNMET
-from malachi_model.checker.model.malachi.defects.defects import DEFECTS, FAULTS, defect_named
+from malachi_model.checker.model.malachi.defects.defects import (
+    DEFECTS,
+    DEFECTS_BY_NAME,
+    defect_named,
+)
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.facts import size_of
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
@@ -62,15 +66,15 @@ def searched_with_labels(scope):
 
 @pytest.mark.slow
 def test_the_client_scopes_hold_and_exercise_each_fault_and_each_invariant():
-    speaking = set()
+    with_precondition_met = set()
     for scope in CLIENT_SCOPES:
         report, labels = searched_with_labels(scope)
-        speaking |= {law.name for law in report.laws if law.met}
+        with_precondition_met |= {invariant.name for invariant in report.laws if invariant.met}
         happened = {each.partition(":")[0] for each in labels if UNMET not in each}
 
         assert (report.verdict, report.states) == ("holds", scope_named(scope).size.states)
         assert {task.words for task in tasks_in(scope)} <= happened, scope
-    assert speaking >= HARMS
+    assert with_precondition_met >= HARMS
 
 
 @pytest.mark.slow_except(every=22)
@@ -97,11 +101,11 @@ def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch,
 
 
 @pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize("law", sorted(HARMS))
-def test_a_seeded_fault_breaks_each_invariant_of_harm(law):
-    fault, scope = witness_of(law)
+@pytest.mark.parametrize("invariant", sorted(HARMS))
+def test_a_seeded_fault_breaks_each_invariant_of_harm(invariant):
+    fault, scope = witness_of(invariant)
 
-    assert search(judged_by(FAULTS[fault].put_into(scope), {law})).trace is not None
+    assert search(judged_by(DEFECTS_BY_NAME[fault].put_into(scope), {invariant})).trace is not None
 
 
 def test_nine_seeded_faults_in_ten_do_harm():

@@ -1,4 +1,4 @@
-"""Safety and service have no excuse: runs that a lenient judge would pass, and their repairs."""
+"""Safety and liveness have no excuse: runs that a lenient checker would pass, and their repairs."""
 
 import re
 from dataclasses import replace
@@ -7,11 +7,11 @@ import pytest
 
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.malachi.cluster.auditing import Service
+from malachi_model.checker.model.malachi.cluster.auditing import LivenessScript
 from malachi_model.checker.model.malachi.cluster.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Surroundings
-from malachi_model.checker.model.malachi.cluster.stepping import Stepper, initial_parts
+from malachi_model.checker.model.malachi.cluster.stepping import Stepper, initial_variables
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.search.explore import search
@@ -285,11 +285,11 @@ def test_a_fence_can_come_between_the_appends_to_two_followers():
 def test_the_fewest_brokers_return_that_leave_each_segment_a_majority(replicas, down, needed):
     setup = Script(brokers=4).setup
     opened = RegisterSegment(SEGMENT.range_id, SEGMENT, tuple(replicas.split()), 0)
-    control, _ = vnodes.command(initial_parts(setup)[0].view, opened)
+    control, _ = vnodes.command(initial_variables(setup)[0].view, opened)
 
     around = Surroundings(down=frozenset(down.split()))
 
-    assert Service(setup, control, around).needed == tuple(needed.split())
+    assert LivenessScript(setup, control, around).needed == tuple(needed.split())
 
 
 def log(start, count):

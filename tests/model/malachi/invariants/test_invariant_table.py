@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.invariants import table
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.for_search import as_search_invariant
 from malachi_model.checker.model.malachi.invariants.known_findings import RECOGNISERS
-from malachi_model.checker.model.malachi.invariants.run_checker import RunJudge
+from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.invariants.subjects import event_kind
 from malachi_model.checker.model.malachi.mechanisms import state_access, stepping
@@ -20,7 +20,7 @@ from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
     ControlPlane,
     without_guesses,
 )
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, record_of, segment_of
 from malachi_model.checker.model.malachi.scopes.building import initial_frontend, initial_view
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
@@ -108,7 +108,7 @@ def test_the_tables_name_only_invariants_that_exist():
 def own_invariants(monkeypatch):
     """Let a test define invariants that no other test sees."""
     all_invariants()
-    for name in ("_PREMISES", "_EVENTS"):
+    for name in ("_PRECONDITIONS", "_EVENTS"):
         monkeypatch.setattr(premises, name, dict(getattr(premises, name)))
 
 
@@ -134,13 +134,16 @@ def test_a_new_invariant_is_judged_without_a_line_in_the_table():
 
     assert "records" in search(replace(model, step_laws=(of_steps,))).trace.moves[-1].label
     assert "opens s1" in search(replace(model, laws=(of_states,))).trace.moves[-1].label
-    assert [each.judges for each in bindings_of(no_seal_is_empty)] == ["event"]
+    assert [each.subject_kind for each in bindings_of(no_seal_is_empty)] == ["event"]
 
 
 def acknowledged_run():
-    """Return a judge after one acknowledged record that b1 and b2 hold, and the moment."""
-    judge, plane = RunJudge("authoritative"), ControlPlane(REFERENCE, initial_view())
-    calls, front = Recorder(REFERENCE, "f1"), initial_frontend(World(), plane.view, is_reader=False)
+    """Return a checker after one acknowledged record that b1 and b2 hold, and the moment."""
+    checker, plane = RunChecker("authoritative"), ControlPlane(REFERENCE, initial_view())
+    calls, front = (
+        Recorder(REFERENCE, "f1"),
+        initial_frontend(ScopeSettings(), plane.view, is_reader=False),
+    )
     first = Instant(plane.view)
     front, planned = calls.produce_plan(front, TOPIC, (record_of("f1", 1, 1),), plane.tell)
     (sent,) = planned.dispatches
@@ -153,18 +156,18 @@ def acknowledged_run():
     stored = Instant(plane.view, Map({sent.segment_id: copies}))
     moments = [first, Instant(plane.view), stored, stored]
     for at, event in enumerate(calls.events):
-        assert judge.check_event(event, moments[at], moments[at + 1]) == []
-    return judge, stored
+        assert checker.check_event(event, moments[at], moments[at + 1]) == []
+    return checker, stored
 
 
 @pytest.mark.parametrize(("length", "is_hidden"), [(1, False), (0, True)])
 def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(length, is_hidden):
-    judge, before = acknowledged_run()
+    checker, before = acknowledged_run()
     seal = SealSegment(segment_of(0), length, 45, 0)
     plane, reply = vnodes.command(before.plane, seal)
 
     event = OuterEvent("authority_command", {"command": seal}, reply)
-    broken = judge.check_event(event, before, before._replace(plane=plane))
+    broken = checker.check_event(event, before, before._replace(plane=plane))
 
     assert [each.invariant.__name__ for each in broken][:1] == [
         "acknowledged_records_lie_below_the_edge"
@@ -172,10 +175,10 @@ def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(leng
 
 
 def test_an_invariant_is_reported_once_in_a_run():
-    judge, before = acknowledged_run()
+    checker, before = acknowledged_run()
     after, drop = before._replace(copies=Map({segment_of(0): Map()})), {"segment": segment_of(0)}
 
-    first = judge.check_event(OuterEvent("store_drop", drop), before, after)
+    first = checker.check_event(OuterEvent("store_drop", drop), before, after)
 
     assert "no_copy_goes_that_the_control_plane_names" in [it.invariant.__name__ for it in first]
-    assert judge.check_event(OuterEvent("store_drop", drop), before, after) == []
+    assert checker.check_event(OuterEvent("store_drop", drop), before, after) == []

@@ -15,7 +15,7 @@ from malachi_model.checker.model.malachi.counterexamples.findings import FINDING
 from malachi_model.checker.model.malachi.guarantees import harm
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.malachi.invariants.run_checker import RunJudge, why_not_judged
+from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.monitor import violations_in
@@ -87,7 +87,7 @@ NOT_IN_RUN = NOT_IN_STREAMS | {
     ),
 }
 TRUE = [name for name, each in all_invariants().items() if not is_tempting(each)]
-"""The others are known to be false, and each judges its finding."""
+"""The others are known to be false, and each checkers its finding."""
 
 
 def by_name(listed):
@@ -102,7 +102,7 @@ def test_check_judges_every_invariant_but_those_listed():
 
 
 def test_check_judges_each_false_invariant_with_its_finding():
-    assert all_invariants().keys() - {*TRUE} <= {each.law for each in FINDINGS}
+    assert all_invariants().keys() - {*TRUE} <= {each.invariant for each in FINDINGS}
 
 
 def why_not_in_cluster(name: str) -> str | None:
@@ -166,11 +166,13 @@ def told_run():
 
 def harm_in(call, change):
     """Return the invariants of harm that break if the first reply to a call is changed."""
-    (plane, events), judge, found = told_run(), RunJudge("raft"), set()
+    (plane, events), checker, found = told_run(), RunChecker("raft"), set()
     before, first = Instant(plane), next(it.event for it in events if it.event.call == call)
     for event, after, also in events:
         shown = event._replace(reply=change(event.reply)) if event is first else event
-        found |= {each.invariant.__name__ for each in judge.check_event(shown, before, after, also)}
+        found |= {
+            each.invariant.__name__ for each in checker.check_event(shown, before, after, also)
+        }
         before = after
     return found & harm.INVARIANTS.keys()
 

@@ -43,19 +43,19 @@ from tests.support.searches.search_models import counters
 
 @cache
 def progress_of(scope: str) -> set[str]:
-    """The progress goals of a world."""
+    """The progress goals of a scope."""
     return {goal.name for goal in scope_named(scope).build().progress}
 
 
 COUNTED = [scope for scope in SCOPES if scope.is_counted]
 SIZEABLE = 1_000
-"""A progress goal takes the whole graph of a world: in larger ones, only the command turns it."""
+"""A progress goal takes the whole graph of a scope: in larger ones, only the command turns it."""
 TURNED = [
     each
     for each in invariants_to_negate()
     if each.scope.size is None
     or each.scope.size.states < SIZEABLE
-    or each.law not in progress_of(each.scope.name)
+    or each.invariant not in progress_of(each.scope.name)
 ]
 
 
@@ -69,11 +69,11 @@ def found(scope: Scope) -> Report:
     return search(scope.build())
 
 
-def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
-    """Of the values that a law reads, those of which it speaks."""
-    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 9, even)
+def test_a_search_counts_the_cases_that_meet_a_precondition() -> None:
+    """Of the values that an invariant reads, those that meet its precondition."""
+    invariant = Law("low", "T-1", "Low.", ("right",), lambda right: right < 9, even)
 
-    (report,) = search(counters(laws=(law,))).laws
+    (report,) = search(counters(laws=(invariant,))).laws
 
     assert report.cases is not None
     assert report.met == (report.cases + 1) // 2
@@ -81,24 +81,36 @@ def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
 
 
 def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(golden) -> None:
-    """A premise that is too narrow would let a law pass for idle."""
-    law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
-    step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
+    """A precondition that is too narrow would let an invariant pass for idle."""
+    invariant = Law(
+        "low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5
+    )
+    step_invariant = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
 
     with golden.raises("check", ModelError):
-        search(counters(laws=(law,)))
+        search(counters(laws=(invariant,)))
     with golden.raises("check", ModelError):
-        search(counters(step_laws=(step_law,)))
+        search(counters(step_laws=(step_invariant,)))
 
 
 @pytest.mark.slow
 def test_every_invariant_declares_a_precondition() -> None:
-    """In words and as a function; a law that says nothing cannot be bound to a world."""
+    """In words and as a function; an invariant that says nothing cannot be bound to a scope."""
     with pytest.raises(AssertionError, match="does not say when it speaks"):
         premise_of(lambda: True)
     silent = [
-        *(law.name for scope in COUNTED for law in scope.build().laws if law.speaks is None),
-        *(law.name for scope in COUNTED for law in scope.build().step_laws if law.speaks is None),
+        *(
+            invariant.name
+            for scope in COUNTED
+            for invariant in scope.build().laws
+            if invariant.speaks is None
+        ),
+        *(
+            invariant.name
+            for scope in COUNTED
+            for invariant in scope.build().step_laws
+            if invariant.speaks is None
+        ),
     ]
     assert silent == []
     assert premises()["an_owed_roll_is_kept"].words == "a roll was pending before"
@@ -106,10 +118,12 @@ def test_every_invariant_declares_a_precondition() -> None:
 
 @pytest.mark.slow
 def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() -> None:
-    """Each pair of a scope and a law, so that no reason outlives what it explains."""
-    laws = {scope.name: {law.name for law in all_checks(scope.build())} for scope in SCOPES}
+    """Each pair of a scope and an invariant, so that no reason outlives what it explains."""
+    invariants = {
+        scope.name: {invariant.name for invariant in all_checks(scope.build())} for scope in SCOPES
+    }
 
-    assert [pair for pair in idle_reasons() if pair[1] not in laws.get(pair[0], ())] == []
+    assert [pair for pair in idle_reasons() if pair[1] not in invariants.get(pair[0], ())] == []
 
 
 @pytest.mark.slow_except(every=5)
@@ -118,40 +132,48 @@ def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() 
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
 def test_the_vacuous_invariants_of_a_scope_are_exactly_those_listed(name: str, golden) -> None:
-    """`malachi-model check` holds the larger default worlds to the same."""
+    """`malachi-model check` holds the larger default scopes to the same."""
     scope = scope_named(name)
     assert scope is not None
 
     report = found(scope)
 
     assert list(coverage_problems(scope, report)) == []
-    idle = [law.name for law in report.laws if law.met == 0 and not why_never_met(law.name)]
-    assert idle == [law.name for law in report.laws if why_vacuous(name, law.name)] != []
+    idle = [
+        invariant.name
+        for invariant in report.laws
+        if invariant.met == 0 and not why_never_met(invariant.name)
+    ]
+    assert (
+        idle
+        == [invariant.name for invariant in report.laws if why_vacuous(name, invariant.name)]
+        != []
+    )
     golden("check", list(invariant_lines(scope, report)), why_vacuous(name, idle[0]))
 
 
 def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> None:
-    """So does one that is listed as idle and speaks."""
+    """So does one that is listed as idle and applies."""
     scope = scope_named("overlap-raft")
     assert scope is not None
     report = found(scope)
-    law = next(law for law in report.laws if law.met)
-    idle = next(law for law in report.laws if law.met == 0)
+    invariant = next(invariant for invariant in report.laws if invariant.met)
+    idle = next(invariant for invariant in report.laws if invariant.met == 0)
 
-    unlisted = replace(report, laws=(replace(law, met=0),))
+    unlisted = replace(report, laws=(replace(invariant, met=0),))
     woken = replace(report, laws=(replace(idle, met=3),))
 
     assert recorded_mismatch(scope, report) is None
-    golden("check", recorded_mismatch(scope, unlisted) or "", law.name)
+    golden("check", recorded_mismatch(scope, unlisted) or "", invariant.name)
     golden("check", recorded_mismatch(scope, woken) or "", idle.name)
 
 
 def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
     """What is printed says that there are so many at least."""
     scope = SCOPES[0]
-    law = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
+    invariant = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
 
-    report = search(counters(30, laws=(law,)))
+    report = search(counters(30, laws=(invariant,)))
 
     assert (report.laws[0].cases, report.laws[0].met, report.laws[0].is_all) == (961, 512, False)
     golden("check", next(invariant_lines(scope, report)), "961", "512")
@@ -160,22 +182,24 @@ def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
 @pytest.mark.slow
 def test_every_invariant_applies_in_some_default_scope() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
-    checked = ((scope, law.name) for scope in COUNTED for law in all_checks(scope.build()))
-    laws = {law for scope, law in checked if is_claimed(scope, law)}
+    checked = (
+        (scope, invariant.name) for scope in COUNTED for invariant in all_checks(scope.build())
+    )
+    invariants = {invariant for scope, invariant in checked if is_claimed(scope, invariant)}
 
-    assert {each.law for each in invariants_to_negate()} == laws
+    assert {each.invariant for each in invariants_to_negate()} == invariants
 
 
 @pytest.mark.slow_except(every=12)
 @pytest.mark.long_except(every=6)
-@pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
+@pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.invariant}-{each.scope.name}")
 def test_a_negated_invariant_is_violated(negated: NegatedInvariant) -> None:
-    """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
+    """Its conclusion is denied where its precondition is met; it falls on a shortest way there."""
     report = negated.search()
 
     assert report.verdict == "broken"
     assert report.trace is not None
-    assert report.trace.law.name == negated.law
+    assert report.trace.law.name == negated.invariant
 
 
 @pytest.mark.slow
@@ -227,16 +251,16 @@ def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> Non
 def silent_returns() -> set[tuple[str, int]]:
     """The invariant's name and the line of each early `return True` in the invariants."""
     return {
-        (law.name, line.lineno)
+        (invariant.name, line.lineno)
         for page in files("malachi_model.spec.laws").iterdir()
         if page.name.endswith(".py")
-        for law in ast.parse(page.read_text("utf-8")).body
-        if isinstance(law, ast.FunctionDef)
-        for line in ast.walk(law)
+        for invariant in ast.parse(page.read_text("utf-8")).body
+        if isinstance(invariant, ast.FunctionDef)
+        for line in ast.walk(invariant)
         if isinstance(line, ast.Return)
         and isinstance(line.value, ast.Constant)
         and line.value.value is True
-        and line is not law.body[-1]
+        and line is not invariant.body[-1]
     }
 
 
@@ -271,7 +295,7 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
 
 @pytest.mark.slow
 def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
-    """The guards in a law and the premise above it are one and the same."""
+    """The guards in an invariant and the precondition above it are one and the same."""
     models = [scope_named(name) for name in ("moves", "healing", "settling")]
     built = [scope.build() for scope in models if scope is not None]
 
@@ -283,10 +307,12 @@ def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_fals
 
 @pytest.mark.slow
 def test_in_the_examples_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
-    """[RDG-21] Also of the laws that the proof alone asks: on the cases made by hand for each."""
+    """[RDG-21] Also of the invariants that the proof alone asks:
+    on the cases made by hand for each.
+    """
     guarded = {name for name, _ in silent_returns()} & set(premises())
 
-    asked, spared, wrong = silently_judged(lambda: [case.holds(case.law) for case in CASES])
+    asked, spared, wrong = silently_judged(lambda: [case.holds(case.invariant) for case in CASES])
 
     assert asked == guarded
     assert guarded - spared == set()

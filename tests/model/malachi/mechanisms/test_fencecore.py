@@ -12,9 +12,11 @@ OPEN, SHUT = Segment(is_sealed=False, start=0, length=0), Segment(is_sealed=True
 LATER = Segment(is_sealed=False, start=2, length=0)
 
 
-def only(model: Model, clause: str) -> Model:
-    """Return the model with the laws of one clause."""
-    return replace(model, laws=tuple(law for law in model.laws if law.clause == clause))
+def only(model: Model, rule_id: str) -> Model:
+    """Return the model with the invariants of one rule."""
+    return replace(
+        model, laws=tuple(invariant for invariant in model.laws if invariant.clause == rule_id)
+    )
 
 
 @pytest.mark.slow_except(every=3)
@@ -37,7 +39,7 @@ def test_fencecore_has_exactly_the_states_known_of_it(
     assert report.failures == ()
 
 
-def test_its_defect_breaks_a_law_in_six_steps() -> None:
+def test_its_defect_breaks_an_invariant_in_six_steps() -> None:
     report = search(fencecore(2, 2, 2, has_defect=True))
 
     assert report.verdict == "broken"
@@ -59,7 +61,7 @@ def test_its_defect_hides_an_acknowledged_record_in_ten_steps() -> None:
 
 
 @pytest.mark.parametrize(
-    ("clause", "state"),
+    ("rule_id", "state"),
     [
         ("AckBelowEnd", ((SHUT,), frozenset({1}))),
         ("SealedLen", ((SHUT,), Store(1, is_fenced=False))),
@@ -69,7 +71,9 @@ def test_its_defect_hides_an_acknowledged_record_in_ten_steps() -> None:
         ("OneActive", ((OPEN, OPEN),)),
     ],
 )
-def test_each_of_its_laws_can_be_broken(clause: str, state: tuple[object, ...]) -> None:
-    law = next(law for law in fencecore(2, 2, 2).laws if law.clause == clause)
+def test_each_of_its_invariants_can_be_broken(rule_id: str, state: tuple[object, ...]) -> None:
+    invariant = next(
+        invariant for invariant in fencecore(2, 2, 2).laws if invariant.clause == rule_id
+    )
 
-    assert not law.holds(*state)
+    assert not invariant.holds(*state)

@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Answered, Failed, Held, Reading
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
@@ -26,23 +26,23 @@ class Run:
     """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str) -> None:
         """Take steps, each in its only way."""
         for name in names:
             (outcome,) = self.outcomes(name)
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     def shown(self) -> Mapping[str, object]:
         """The state in words."""
-        return format_one_range(self.parts)
+        return format_one_range(self.variables)
 
 
 def run(scope: str) -> Run:
@@ -58,7 +58,7 @@ def test_a_batch_that_is_planned_delivered_and_answered_is_acknowledged() -> Non
 
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
 
-    assert isinstance(walk.parts["f1.1"], Acknowledged)
+    assert isinstance(walk.variables["f1.1"], Acknowledged)
     assert walk.shown()["batch f1.1"] == "acknowledged in s0 at 0 to 0"
     assert walk.shown()["f1 counter"] == 1
 
@@ -97,7 +97,7 @@ def test_a_refusal_is_told_to_the_frontend_that_sent_the_batch() -> None:
     walk.take("f2.1 is answered")
 
     assert (walk.shown()["f2 head"], walk.shown()["f2 counter"]) == ("none", 0)
-    assert isinstance(walk.parts["f2.1"], Failed)
+    assert isinstance(walk.variables["f2.1"], Failed)
 
 
 def test_the_answer_to_a_fence_is_recorded_though_a_refusal_cleared_its_roll() -> None:
@@ -137,11 +137,11 @@ def test_a_fence_may_overtake_the_batch_that_was_sent_before_it() -> None:
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1.1 reaches s0")
 
-    assert isinstance(answered := walk.parts["f1.1"], Answered)
+    assert isinstance(answered := walk.variables["f1.1"], Answered)
     assert isinstance(answered.reply, Sealed)
     walk.take("f1.1 is answered")
 
-    assert isinstance(walk.parts["f1.1"], Held)
+    assert isinstance(walk.variables["f1.1"], Held)
 
 
 def test_a_held_batch_is_planned_again_once_its_fence_is_recorded() -> None:
@@ -165,7 +165,7 @@ def test_a_held_batch_fails_once_the_window_of_a_lost_fence_has_passed() -> None
     assert not walk.outcomes("f1.1 is held too long")
     walk.take("f1/s0 is late", "f1.1 is held too long")
 
-    assert isinstance(walk.parts["f1.1"], Failed)
+    assert isinstance(walk.variables["f1.1"], Failed)
 
 
 def test_a_lost_fence_is_sent_again_only_after_its_window() -> None:
@@ -199,7 +199,7 @@ def test_a_read_may_be_old_when_it_is_installed() -> None:
     walk.take("f2 begins to read", "f1.1 opens a segment", "f2 refreshes")
 
     assert walk.shown()["f2 lists"] == "no segment"
-    assert walk.parts["f2.read"] == Reading(left=0)
+    assert walk.variables["f2.read"] == Reading(left=0)
 
 
 def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() -> None:
@@ -211,14 +211,14 @@ def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() ->
     lost, unanswered = walk.outcomes(step.name)
 
     place = step.writes.index("f1")
-    assert lost.values[place] == unanswered.values[place] == walk.parts["f1"]
-    assert lost.values[step.writes.index("control")] == walk.parts["control"]
-    assert unanswered.values[step.writes.index("control")] != walk.parts["control"]
+    assert lost.values[place] == unanswered.values[place] == walk.variables["f1"]
+    assert lost.values[step.writes.index("control")] == walk.variables["control"]
+    assert unanswered.values[step.writes.index("control")] != walk.variables["control"]
 
 
 @pytest.mark.slow
 def test_a_segment_that_only_its_frontend_lists_is_recovered_like_one_without_copies() -> None:
-    """[RFR-29, F1] A replay opened it; no store has heard of it, and the world has no place."""
+    """[RFR-29, F1] A replay opened it; no store has heard of it, and the scope has no place."""
     scope = scope_named("race:refreshes=1+0")
     assert scope is not None
 
@@ -257,7 +257,7 @@ def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     assert scope.size == Size(found["states"], found["transitions"], found["depth"])
     assert found["verdict"] == "holds"
     assert all(goal["reached"] and goal["states"] for goal in found["goals"])
-    assert all(law["cases"] for law in found["laws"])
+    assert all(invariant["cases"] for invariant in found["laws"])
 
 
 @pytest.mark.slow
@@ -284,7 +284,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
 
 @pytest.mark.slow
 def test_the_search_counts_the_same_as_a_textbook_search() -> None:
-    model = build_model("small", World())
+    model = build_model("small", ScopeSettings())
 
     report, counted = search(model), textbook.search(model)
 
@@ -299,12 +299,12 @@ def test_the_search_counts_the_same_as_a_textbook_search() -> None:
 @pytest.mark.parametrize(
     ("name", "bounds"),
     [
-        ("faults:faults=0", World()),
-        ("batches:batches=1+2,segments=3", World(batches=((1,), (1, 1)), segments=3)),
-        ("faults:refreshes=1+0,rollat=2", World(faults=2, refreshes=(1, 0), roll_at=2)),
+        ("faults:faults=0", ScopeSettings()),
+        ("batches:batches=1+2,segments=3", ScopeSettings(batches=((1,), (1, 1)), segments=3)),
+        ("faults:refreshes=1+0,rollat=2", ScopeSettings(faults=2, refreshes=(1, 0), roll_at=2)),
     ],
 )
-def test_a_scope_name_can_encode_other_bounds(name: str, bounds: World) -> None:
+def test_a_scope_name_can_encode_other_bounds(name: str, bounds: ScopeSettings) -> None:
     assert settings_named(name) == bounds
 
 
@@ -315,8 +315,8 @@ def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
 
 
-def test_the_bounds_say_in_words_what_makes_a_world_finite(golden) -> None:
-    words = World(refreshes=(0, 1), faults=1, kinds=frozenset({FaultKind.LOSS})).in_words()
+def test_the_bounds_say_in_words_what_makes_a_scope_finite(golden) -> None:
+    words = ScopeSettings(refreshes=(0, 1), faults=1, kinds=frozenset({FaultKind.LOSS})).in_words()
 
     assert words["batches"] == "f1: 1 record; f2: 1 record"
     assert words["refreshes"] == "f1: 0; f2: 1"

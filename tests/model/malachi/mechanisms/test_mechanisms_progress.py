@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.mechanisms.progress import FAIR
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.search.breadth_first import search
@@ -16,11 +16,11 @@ from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
 
-ALONE = World(batches=((1,), ()), faults=1, settles="owed rolls")
+ALONE = ScopeSettings(batches=((1,), ()), faults=1, settles="owed rolls")
 """One frontend, one batch, one thing that fails."""
 
 
-def settling(rules: Rules = REFERENCE, bounds: World = ALONE) -> Model:
+def settling(rules: Rules = REFERENCE, bounds: ScopeSettings = ALONE) -> Model:
     """A model of pending rolls that checks only liveness, so that nothing else fails first."""
     model = build_model("settling", bounds, rules)
     return replace(model, laws=(), step_laws=(), goals=(), expected_dead=frozenset())
@@ -29,9 +29,9 @@ def settling(rules: Rules = REFERENCE, bounds: World = ALONE) -> Model:
 def broken(model: Model) -> set[str]:
     """The names of the violated liveness properties, without their common prefix."""
     return {
-        law.name.removeprefix("an_owed_roll_of_")
-        for law in search(model).laws
-        if law.verdict == "broken"
+        invariant.name.removeprefix("an_owed_roll_of_")
+        for invariant in search(model).laws
+        if invariant.verdict == "broken"
     }
 
 
@@ -43,7 +43,7 @@ def test_an_owed_roll_is_settled_in_the_end_whatever_fails_once() -> None:
 @pytest.mark.slow
 def test_two_frontends_settle_the_rolls_they_owe() -> None:
     """[ROL-38, P1] Whoever is second finds the segment sealed and clears its roll."""
-    assert broken(settling(bounds=World(settles="owed rolls"))) == set()
+    assert broken(settling(bounds=ScopeSettings(settles="owed rolls"))) == set()
 
 
 @pytest.mark.parametrize("rule", sorted(FAIR["owed rolls"]))
@@ -105,8 +105,8 @@ def test_a_frontend_can_stay_stale_if_any_fairness_assumption_is_dropped(
 @pytest.mark.parametrize(
     ("rules", "stays"),
     [
-        (with_changes(REFERENCE, FAULTS["D04"].changes), {LEAVES}),
-        (with_changes(REFERENCE, FAULTS["D32"].changes), {HEARS}),
+        (with_changes(REFERENCE, DEFECTS_BY_NAME["D04"].changes), {LEAVES}),
+        (with_changes(REFERENCE, DEFECTS_BY_NAME["D32"].changes), {HEARS}),
         (Rules(seed_range_state=recovered_silently), {READS}),
     ],
     ids=["D04", "D32", "silent"],
@@ -128,7 +128,7 @@ def test_a_held_batch_is_answered_in_the_end() -> None:
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
 def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) -> None:
     """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""
-    small = World(batches=((1,), ()), faults=1, settles="held batches")
+    small = ScopeSettings(batches=((1,), ()), faults=1, settles="held batches")
     model = model_named("holding") if rule == "plan" else build_model("small", small)
     alone = replace(model, laws=(), step_laws=(), goals=())
 
@@ -138,6 +138,6 @@ def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) 
 
 def test_a_fence_that_is_never_sent_again_leaves_its_roll_owed_for_ever() -> None:
     """[ROL-38, P1, P7] D44: where the fence is lost, no way leads to the end of the roll."""
-    rules = with_changes(REFERENCE, FAULTS["D44"].changes)
+    rules = with_changes(REFERENCE, DEFECTS_BY_NAME["D44"].changes)
 
     assert broken(settling(rules)) == {"f1_can_still_be_settled", "f1_is_settled_at_last"}

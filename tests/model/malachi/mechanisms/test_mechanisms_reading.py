@@ -9,7 +9,7 @@ import pytest
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_reader
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Consumer, Left, Troubles
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
@@ -18,8 +18,8 @@ from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.spec.clauses import clause_of
-from malachi_model.spec.laws import ideal as ideal_laws
-from malachi_model.spec.laws import reading as reading_laws
+from malachi_model.spec.laws import ideal as ideal_invariants
+from malachi_model.spec.laws import reading as reading_invariants
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Cursor, Offset, Page
 
@@ -28,36 +28,36 @@ class Run:
     """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str) -> None:
         """Take steps, each in the first of its ways."""
         for name in names:
             outcome = self.outcomes(name)[0]
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     @property
     def page(self) -> Page | Refusal:
         """What the consumer has asked for."""
-        consumer = self.parts["c1"]
+        consumer = self.variables["c1"]
         assert isinstance(consumer, Consumer)
         assert consumer.asked is not None
         return consumer.asked.answer
 
     def shown(self) -> Mapping[str, object]:
         """The state in words."""
-        return of_reader(self.parts)
+        return of_reader(self.variables)
 
 
-def read(future: Left, **settings: object) -> World:
+def read(future: Left, **settings: object) -> ScopeSettings:
     """The settings of a scope in which a consumer reads pages of one or two records."""
-    return World(batches=(), refreshes=(), budgets=(1, 2), future=future, **settings)
+    return ScopeSettings(batches=(), refreshes=(), budgets=(1, 2), future=future, **settings)
 
 
 def run(scope: str) -> Run:
@@ -93,7 +93,7 @@ def test_a_failed_read_leaves_the_consumer_where_it_is() -> None:
     walk.take("f2 produces", "f1 refreshes")
 
     _, failed = walk.outcomes("c1 reads 1")
-    walk.parts.update(zip(walk.steps["c1 reads 1"].writes, failed.values, strict=True))
+    walk.variables.update(zip(walk.steps["c1 reads 1"].writes, failed.values, strict=True))
     assert isinstance(walk.page, Refusal)
     walk.take("c1 takes its page")
 
@@ -105,7 +105,7 @@ def test_a_frontend_that_hears_of_no_end_serves_no_page() -> None:
     walk = run("read-holes")
     walk.take("f2 produces")
     _, mute = walk.outcomes("f1 restarts")
-    walk.parts.update(zip(walk.steps["f1 restarts"].writes, mute.values, strict=True))
+    walk.variables.update(zip(walk.steps["f1 restarts"].writes, mute.values, strict=True))
 
     walk.take("c1 reads 1")
 
@@ -114,7 +114,7 @@ def test_a_frontend_that_hears_of_no_end_serves_no_page() -> None:
 
 
 def test_a_store_that_holds_more_than_its_edge_is_not_read_above_it() -> None:
-    """[RDG-6] The world begins with it."""
+    """[RDG-6] The scope begins with it."""
     walk = run("read-overrun")
 
     walk.take("c1 reads 2")
@@ -136,7 +136,7 @@ def test_a_group_resumes_where_it_committed() -> None:
 
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("name", ["read-overrun", "read-group-raft", "read-settling", "read-holes"])
-def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
+def test_a_scope_has_its_pinned_size_and_all_invariants_hold(name: str) -> None:
     scope = scope_named(name)
     assert scope is not None
 
@@ -155,7 +155,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
         read(Left(keys=(0,)), troubles=Troubles(failures=1, restarts=1, mutes=1)),
     ],
 )
-def test_the_search_counts_the_same_as_a_textbook_search(bounds: World) -> None:
+def test_the_search_counts_the_same_as_a_textbook_search(bounds: ScopeSettings) -> None:
     model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
@@ -184,8 +184,8 @@ def test_a_scope_name_can_encode_other_bounds() -> None:
 MINE = [finding for finding in FINDINGS if finding.scope.startswith("read")]
 
 
-@pytest.mark.parametrize("chapter", [reading_laws, ideal_laws])
-def test_each_law_cites_a_clause_that_is_written_and_the_property_it_keeps(
+@pytest.mark.parametrize("chapter", [reading_invariants, ideal_invariants])
+def test_each_invariant_cites_a_rule_that_is_written_and_the_property_it_keeps(
     chapter: object,
 ) -> None:
     page = Path(str(getattr(chapter, "__file__", ""))).read_text("utf-8")
@@ -193,4 +193,4 @@ def test_each_law_cites_a_clause_that_is_written_and_the_property_it_keeps(
     cited = re.findall(r'"""\[([A-Z]+-\d+)\] [^"]*?\(([SP]\d+[^)]*)\)', page)
 
     assert cited
-    assert all(clause_of(clause).sentence for clause, _ in cited)
+    assert all(clause_of(rule_id).sentence for rule_id, _ in cited)

@@ -6,7 +6,7 @@ import pytest
 
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     RANGE,
     Failed,
@@ -32,29 +32,29 @@ class Run:
     """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str) -> None:
         """Take steps, each in its only way."""
         for name in names:
             (outcome,) = self.outcomes(name)
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     def front(self, name: str) -> Frontend:
         """A frontend as it is now."""
-        front = self.parts[name]
+        front = self.variables[name]
         assert isinstance(front, Frontend)
         return front
 
     def control(self) -> View:
         """The control plane as it is now."""
-        view = self.parts["control"]
+        view = self.variables["control"]
         assert isinstance(view, View)
         return view
 
@@ -72,18 +72,18 @@ def test_a_restart_leaves_nothing_but_the_view_that_is_read_anew() -> None:
     seen = seen_by(walk.front("f2"), RANGE)
     assert (seen.counter, seen.head) == (None, None)
     assert seen.listing == topic_listing(walk.control())
-    assert walk.parts["f2.read"] == Reading(1, is_recovering=True)
+    assert walk.variables["f2.read"] == Reading(1, is_recovering=True)
 
 
 def test_a_batch_lands_although_its_frontend_has_restarted() -> None:
     """[RFR-28] Its client is told that it failed, and it stands in the log."""
     walk = Run(model_of_scope("recover"))
     walk.take("f2.1 opens a segment", "f2 restarts")
-    assert isinstance(walk.parts["f2.1"], Orphan)
+    assert isinstance(walk.variables["f2.1"], Orphan)
 
     walk.take("f2.1 lands at s0", "f2 recovers")
 
-    assert isinstance(walk.parts["f2.1"], Failed)
+    assert isinstance(walk.variables["f2.1"], Failed)
     assert walk.front("f2").offsets[RANGE] == Offset(1)
 
 
@@ -107,8 +107,8 @@ def test_a_segment_expires_with_its_copies_and_what_was_acknowledged_in_it() -> 
     walk.take(*SEAL_S0, "s0 expires")
 
     assert topic_listing(walk.control()) == ()
-    assert walk.parts["s0"] is None
-    assert walk.parts["f1.1"] == Expired(Offset(0), Offset(0))
+    assert walk.variables["s0"] is None
+    assert walk.variables["f1.1"] == Expired(Offset(0), Offset(0))
 
 
 def test_the_newest_segment_cannot_expire_in_the_scope_that_preserves_it() -> None:
@@ -122,7 +122,7 @@ def test_a_state_is_shown_in_words() -> None:
     walk = Run(model_of_scope("expire"))
     walk.take("f2.1 opens a segment", "f2 restarts")
 
-    words = format_one_range(walk.parts)
+    words = format_one_range(walk.variables)
 
     assert words["batch f2.1"] == "on its way to s0, and nobody waits"
     assert (words["gone"], words["f2 counter"]) == ("none", None)
@@ -130,7 +130,7 @@ def test_a_state_is_shown_in_words() -> None:
 
 @pytest.mark.slow
 def test_the_search_with_restarts_counts_the_same_as_a_textbook_search() -> None:
-    shared = World(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
+    shared = ScopeSettings(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
     model = build_model("small", replace(shared, restarts={"f2": 1}))
 
     report, counted = search(model), textbook.search(model)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_copies
-from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, World
+from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named, settings_named
 from malachi_model.checker.search import textbook
@@ -18,23 +18,23 @@ class Run:
 
     def __init__(self, scope: str) -> None:
         model = model_named(scope)
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str) -> None:
         """Take steps, each in its first way."""
         for name in names:
             outcome = self.outcomes(name)[0]
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     def shown(self) -> Mapping[str, object]:
         """The state in words."""
-        return of_copies(self.parts)
+        return of_copies(self.variables)
 
 
 def test_a_batch_is_copied_to_the_followers_that_are_up() -> None:
@@ -123,7 +123,7 @@ def test_a_command_that_is_lost_leads_to_no_removal() -> None:
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0", "f1/s0 is recorded")
     walk.take("b3 stops", "s0 is short", "s0 is copied", "s0: name unheard")
 
-    assert walk.parts["coordinator"] is None
+    assert walk.variables["coordinator"] is None
 
 
 def test_a_repair_reaches_the_head_of_the_frontend_that_it_goes_through() -> None:
@@ -149,23 +149,23 @@ def test_retention_removes_the_listing_and_then_the_copies() -> None:
     assert walk.shown()["control plane lists"] == "no segment"
     assert walk.shown()["s0 at b3"] == "nothing"
     assert walk.shown()["expired"] == "f1.1"
-    assert walk.parts["coordinator"] is None
+    assert walk.variables["coordinator"] is None
 
 
 def test_a_segment_whose_removal_is_refused_keeps_its_copies() -> None:
     """[HEA-23] No run of one coordinator is refused: somebody else has to remove the listing."""
     walk = Run("retention")
-    empty = walk.parts["control"]
+    empty = walk.variables["control"]
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "s0 expires")
-    walk.parts["control"] = empty
+    walk.variables["control"] = empty
 
     (refused,) = walk.outcomes("s0 is delisted")
     walk.take("s0 is delisted")
 
     assert refused.label == "the coordinator is refused to remove s0"
-    assert walk.parts["coordinator"] is None
-    assert walk.parts["control"] == empty
+    assert walk.variables["coordinator"] is None
+    assert walk.variables["control"] == empty
     assert walk.shown()["expired"] == "nothing"
     assert not any(walk.outcomes(f"{broker}.s0 is removed") for broker in ("b1", "b2", "b3"))
 
@@ -207,7 +207,7 @@ def test_a_consumer_can_read_records_that_only_the_primary_has() -> None:
 
 @pytest.mark.slow
 def test_the_search_with_replicas_counts_the_same_as_a_textbook_search() -> None:
-    bounds = World(
+    bounds = ScopeSettings(
         batches=((1,), ()),
         segments=1,
         faults=1,
@@ -232,7 +232,7 @@ def test_a_range_eventually_takes_writes_and_settles_its_rolls_after_faults_stop
     reports = [search(model_named(name)) for name in ("quiet", "sweep")]
 
     assert [report.verdict for report in reports] == ["holds", "holds"]
-    judged_in_the_end = {law.name for report in reports for law in report.laws}
+    judged_in_the_end = {invariant.name for report in reports for invariant in report.laws}
     assert "a_range_takes_writes_again" in judged_in_the_end
     assert "an_unanswered_roll_of_f2_is_settled_at_last" in judged_in_the_end
 

@@ -7,10 +7,10 @@ import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
-from malachi_model.checker.model.malachi.defects.defects import FAULTS
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_ranges
-from malachi_model.checker.model.malachi.mechanisms.settings import World
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Failed, Reshaping
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import (
@@ -31,23 +31,23 @@ class Run:
     """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str) -> None:
         """Take steps, each in its only way."""
         for name in names:
             (outcome,) = self.outcomes(name)
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     def shown(self) -> Mapping[str, object]:
         """The state in words."""
-        return of_ranges(self.parts)
+        return of_ranges(self.variables)
 
 
 def run(scope: str) -> Run:
@@ -57,7 +57,7 @@ def run(scope: str) -> Run:
     return Run(build_model(scope, bounds, rules_of(scope)))
 
 
-NO_LAW = "none: the world is judged on what it comes to"
+NO_INVARIANT = "none: the scope is judged on what it comes to"
 SPLITTING = ("f2 begins to read", "f2 refreshes", "f2 looks for a head", "f2's fence arrives")
 
 
@@ -68,7 +68,7 @@ def test_a_split_closes_the_head_that_another_frontend_opened() -> None:
 
     walk.take("f2 records a seal", "f2 reshapes")
 
-    assert walk.parts["f2.work"] == Reshaping(0, is_done=True)
+    assert walk.variables["f2.work"] == Reshaping(0, is_done=True)
     assert walk.shown()["control plane lists"] == (
         "r0 sealed [0, 2) with s0 from 0 to 1; r1 active [0, 1); r2 active [1, 2)"
     )
@@ -81,7 +81,7 @@ def test_a_stale_frontend_writes_nothing_into_a_retired_range() -> None:
 
     walk.take("f1.1 arrives", "f1.1 is answered")
 
-    assert isinstance(walk.parts["f1.1"], Failed)
+    assert isinstance(walk.variables["f1.1"], Failed)
 
 
 def test_a_split_whose_seal_was_lost_leaves_an_orphaned_fence_that_a_coordinator_heals() -> None:
@@ -101,7 +101,7 @@ def test_a_split_whose_seal_got_no_answer_is_not_sent(delivery: int) -> None:
     walk = run("split-lost")
     walk.take("f1.1 is sent", *SPLITTING)
     outcome = walk.outcomes("f2 records unheard")[delivery]
-    walk.parts.update(zip(walk.steps["f2 records unheard"].writes, outcome.values, strict=True))
+    walk.variables.update(zip(walk.steps["f2 records unheard"].writes, outcome.values, strict=True))
 
     assert not walk.outcomes("f2 reshapes")
     assert walk.outcomes("f2 looks for a head")
@@ -111,11 +111,11 @@ def test_a_split_whose_head_has_expired_meanwhile_is_not_sent() -> None:
     """[ROL-48, S13] Nothing is left to seal, and the view that named the head is old."""
     walk = run("split")
     walk.take("f1.1 is sent", *SPLITTING)
-    walk.parts["control"] = run("split").parts["control"]
+    walk.variables["control"] = run("split").variables["control"]
 
     walk.take("f2 records a seal")
 
-    assert walk.parts["f2.work"] == Reshaping(0)
+    assert walk.variables["f2.work"] == Reshaping(0)
     assert not walk.outcomes("f2 reshapes")
 
 
@@ -134,7 +134,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
     walk = run("split")
     walk.take("f1.1 is sent", "f2 looks for a head", "f2 reshapes")
 
-    assert walk.parts["f2.work"] == Reshaping(0)
+    assert walk.variables["f2.work"] == Reshaping(0)
     assert walk.shown()["f2 lists"] == "r0 active [0, 2)"
 
 
@@ -148,7 +148,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
         replace(LOST, batches=(("0",), ())),
     ],
 )
-def test_the_search_counts_the_same_as_a_textbook_search(bounds: World) -> None:
+def test_the_search_counts_the_same_as_a_textbook_search(bounds: ScopeSettings) -> None:
     model = build_model("small", bounds)
 
     report, counted = search(model), textbook.search(model)
@@ -173,9 +173,9 @@ def test_without_a_coordinator_an_orphaned_fence_stays() -> None:
 
 def test_a_split_that_asks_the_cache_alone_cannot_be_tried_again() -> None:
     """[RNG-15, P9] Its frontend never opened the head, and is refused each time."""
-    world = FAULTS["D01"].put_into("split-again")
+    settings = DEFECTS_BY_NAME["D01"].put_into("split-again")
 
-    report = search(judged_by(world, {"a_refused_reshape_can_be_tried_again"}))
+    report = search(judged_by(settings, {"a_refused_reshape_can_be_tried_again"}))
 
     assert report.trace is not None
     assert report.trace.law.name == "a_refused_reshape_can_be_tried_again"
@@ -183,7 +183,7 @@ def test_a_split_that_asks_the_cache_alone_cannot_be_tried_again() -> None:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["split-again", "merge-raft"])
-def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
+def test_a_scope_has_its_pinned_size_and_all_invariants_hold(name: str) -> None:
     scope = scope_named(name)
     assert scope is not None
 

@@ -5,8 +5,8 @@ import pytest
 from malachi_model.checker.model.malachi.mechanisms.calling import commanded
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_calls
 from malachi_model.checker.model.malachi.mechanisms.orders import OTHER, Bind, Commit, Create, Open
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, World
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, Reads, Told
+from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
+from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, CommandResult, Reads
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named as built
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
@@ -27,7 +27,7 @@ QUICK = [
     scope
     for scope in SCOPES
     if scope.is_counted
-    if (world := settings_named(scope.name)) and world.is_calls_only
+    if (settings := settings_named(scope.name)) and settings.is_calls_only
 ]
 
 
@@ -35,34 +35,34 @@ class Run:
     """A state of a model, which a test advances by naming the steps to take."""
 
     def __init__(self, model: Model) -> None:
-        self.parts = dict(model.initial)
+        self.variables = dict(model.initial)
         self.steps = {step.name: step for step in model.steps}
 
     def outcomes(self, name: str) -> list[Outcome]:
         """The ways in which a step can end now."""
         step = self.steps[name]
-        return list(step.rule(*(self.parts[part] for part in step.reads)))
+        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
 
     def take(self, *names: str, way: int = 0) -> None:
         """Take steps, each in one of its ways."""
         for name in names:
             outcome = self.outcomes(name)[way]
-            self.parts.update(zip(self.steps[name].writes, outcome.values, strict=True))
+            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
 
     def front(self, name: str = "f1") -> Frontend:
         """A frontend as it is now."""
-        front = self.parts[name]
+        front = self.variables[name]
         assert isinstance(front, Frontend)
         return front
 
     def control(self) -> View:
         """The control plane as it is now."""
-        view = self.parts["control"]
+        view = self.variables["control"]
         assert isinstance(view, View)
         return view
 
 
-def run(bounds: World) -> Run:
+def run(bounds: ScopeSettings) -> Run:
     """A `Run` in the initial state of a model with these bounds."""
     return Run(build_model("by hand", bounds))
 
@@ -103,7 +103,7 @@ def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
     walk.take("f1 refreshes")
 
     assert TOPIC in metadata_of(walk.front().view, TOPIC).topics
-    assert walk.parts["faults"] == 0
+    assert walk.variables["faults"] == 0
 
 
 def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell() -> None:
@@ -115,7 +115,7 @@ def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell(
 
     assert lost.values[0] == silent.values[0] == walk.front()
     assert lost.values[2] == walk.control() != silent.values[2]
-    assert isinstance(told := silent.values[1], Told)
+    assert isinstance(told := silent.values[1], CommandResult)
     assert isinstance(told.reply, Failed)
 
 
@@ -141,7 +141,7 @@ def test_a_restart_forgets_the_journal_and_reads_anew() -> None:
     walk.take("f1.1 is called", "f1 begins to read", "f1 restarts")
 
     assert walk.front() == Frontend(walk.front().options, walk.control(), journal=())
-    assert walk.parts["f1.reads"] == Reads(0)
+    assert walk.variables["f1.reads"] == Reads(0)
 
 
 def test_no_read_is_installed_once_a_later_one_was() -> None:
@@ -151,7 +151,7 @@ def test_no_read_is_installed_once_a_later_one_was() -> None:
 
     walk.take("f1 refreshes", way=1)
 
-    assert walk.parts["f1.reads"] == Reads(0)
+    assert walk.variables["f1.reads"] == Reads(0)
 
 
 def test_a_call_is_made_once() -> None:
@@ -160,7 +160,7 @@ def test_a_call_is_made_once() -> None:
     walk.take("f1.1 is called")
 
     assert not walk.outcomes("f1.1 is called")
-    assert isinstance(told := walk.parts["f1.1"], Told)
+    assert isinstance(told := walk.variables["f1.1"], CommandResult)
     assert told.reply == Ok()
 
 
@@ -200,7 +200,7 @@ def test_a_state_is_shown_in_words() -> None:
     walk = Run(built("journal"))
     walk.take("f1.1 is called", "f1 begins to read", "f1.2 is unheard")
 
-    words = of_calls(walk.parts)
+    words = of_calls(walk.variables)
 
     assert words["f1 journal"] == "creates u with 2 positions"
     assert words["f1.reads"] == "under way: t of 2; u of 2"

@@ -216,7 +216,7 @@ def test_an_expired_copy_may_stay_only_while_the_order_to_delete_it_is_under_way
     assert player.broken == {"no_record_outlives_its_retention"}
 
 
-def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
+def test_healing_that_a_stale_replay_misleads_belongs_to_that_bug():
     lines = ("f1 produces a0 c0 at once", "things settle at once")
     lines += ("f1 replaces b1 by b4 in r0.s0 at once", "f2 replaces b3 by b1 in r0.s0 at once")
     lines += ("b2 stops", "b1 stops", "f1 heals at once")
@@ -225,7 +225,7 @@ def test_healing_that_a_stale_replay_misleads_belongs_to_that_hole():
 
     assert player.broken == {"records_are_kept_where_the_operator_asked"}
     assert (
-        ClusterSampler(frozenset()).tolerance.hole_of(*player.broken, player.history.holes)
+        ClusterSampler(frozenset()).tolerance.protocol_bug_of(*player.broken, player.history.holes)
         == "stale-replay"
     )
     assert not played(*lines, rules=rules_with(frozenset({"no-replay"})), **cluster).broken

@@ -51,12 +51,12 @@ def random_path(space, seed):
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_a_random_path_becomes_a_run_with_the_same_end(name):
-    world, rules = settings_named(name), rules_of(name)
-    space = scripted_model(name, world.script, world.faults, rules).steps[0].rule.space
+    settings, rules = settings_named(name), rules_of(name)
+    space = scripted_model(name, settings.script, settings.faults, rules).steps[0].rule.space
 
     for seed in range(4):
         tasks, state, broken = random_path(space, seed)
-        run = script_of_tasks(world.script, rules, tasks)
+        run = script_of_tasks(settings.script, rules, tasks)
 
         if run is None:  # as in the last test
             assert any(task.is_whole and fault_at for task, fault_at in tasks)

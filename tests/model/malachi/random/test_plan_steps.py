@@ -101,7 +101,7 @@ def test_nothing_is_exempt_with_all_repairs_or_with_none():
 
 
 @pytest.mark.parametrize("repairs", [[], ["wipe-first"], *EACH_STEP])
-def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_hole(repairs):
+def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_bug(repairs):
     player, alarms = played(WIPED_NAMESAKE, repairs)
 
     assert alarms == set()

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import CAUSES
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
 from malachi_model.checker.model.malachi.cluster.ordered import RunStep, parse_step
@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.invariants.run_checker import invariant
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import (
     REPLACED,
-    laws_in_force,
+    invariants_in_force,
     rule_verdicts,
 )
 from malachi_model.checker.model.malachi.random.shrinking import script_of
@@ -51,7 +51,7 @@ def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
     script = script_of(player)
     name = name_of_run(script, repairs)
 
-    report = search(model_named(name))  # no hole is tolerated
+    report = search(model_named(name))  # no bug is tolerated
 
     assert settings_named(name).script == script
     assert bool(report.trace) == bool(player.broken)
@@ -92,9 +92,9 @@ def test_a_repair_replaces_only_invariants_that_there_are():
     replaced = {name for names in REPLACED.values() for name in names}
 
     assert REPLACED.keys() <= ALL
-    assert replaced == invariants_of_rules() - laws_in_force(ALL)
-    assert laws_in_force(frozenset()) == invariants_of_rules()
-    assert len(laws_in_force(ALL)) > 3 * len(replaced)
+    assert replaced == invariants_of_rules() - invariants_in_force(ALL)
+    assert invariants_in_force(frozenset()) == invariants_of_rules()
+    assert len(invariants_in_force(ALL)) > 3 * len(replaced)
 
 
 def test_a_step_is_read_as_it_is_written():
@@ -460,11 +460,11 @@ RARE_HARMS = {
 }
 
 
-@pytest.mark.parametrize(("hole", "invariant"), RARE_HARMS)
-def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invariant):
-    script = settings_named(RARE_HARMS[hole, invariant]).script
+@pytest.mark.parametrize(("bug", "invariant"), RARE_HARMS)
+def test_a_rare_harm_of_a_bug_is_known_and_ends_with_its_repairs(bug, invariant):
+    script = settings_named(RARE_HARMS[bug, invariant]).script
     documented = ClusterSampler(frozenset())
-    repairs = next(each for each in CAUSES if each.name == hole).repairs
+    repairs = next(each for each in PROTOCOL_BUGS if each.name == bug).repairs
 
     harmed = Player(script, documented.rules).play_script()
     repaired = Player(
@@ -472,7 +472,7 @@ def test_a_rare_harm_of_a_hole_is_known_and_ends_with_its_repairs(hole, invarian
     ).play_script()
 
     assert invariant in harmed.broken
-    assert documented.tolerance.holes_of(invariant, harmed.history.holes) == (hole,)
+    assert documented.tolerance.protocol_bugs_of(invariant, harmed.history.holes) == (bug,)
     assert repaired.is_audited
     assert not repaired.broken
 
@@ -483,7 +483,7 @@ def test_the_copies_of_a_deleted_topic_outlive_their_retention_until_orphans_are
         " 2: things settle at once; 3: f1 deletes t;"
         " 4: f1 expires what is more than 3 records at once"
     ).script
-    # The audit creates the topic again, which is another hole.
+    # The audit creates the topic again, which is another bug.
     without = ClusterSampler(frozenset(with_dependencies(["new-range-ids"])))
     sweeping = ClusterSampler(without.repairs | {"orphan-sweep"})
 
@@ -492,6 +492,8 @@ def test_the_copies_of_a_deleted_topic_outlive_their_retention_until_orphans_are
 
     (invariant,) = harmed.broken
     assert invariant == "no_record_outlives_its_retention"
-    assert without.tolerance.holes_of(invariant, harmed.history.holes) == ("unanswered-removal",)
+    assert without.tolerance.protocol_bugs_of(invariant, harmed.history.holes) == (
+        "unanswered-removal",
+    )
     assert repaired.is_audited
     assert not repaired.broken

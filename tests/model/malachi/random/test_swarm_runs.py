@@ -121,7 +121,7 @@ def test_a_saved_swarm_run_plays_again_and_a_search_agrees(protocol, seed):
 
     again = Player(settings_named(name).script, player.rules).play_script()
 
-    assert (again.parts, again.unmet) == (player.parts, {})
+    assert (again.variables, again.unmet) == (player.variables, {})
     assert bool(search(model_named(name)).trace) == bool(player.broken)
 
 

@@ -39,7 +39,7 @@ from malachi_model.checker.model.target.scopes.history_variables import SAFETY
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_runs import (
     IN_RUNS_ONLY,
-    THEN_SERVICE,
+    THEN_LIVENESS,
     harm_of,
     run_of,
 )
@@ -79,7 +79,7 @@ PRODUCE, ROLL = "p1 asks f1 to produce a", "o1 asks f2 to roll t/r0"
 READ = "r1 asks f2 to consume t/r0"
 
 
-def uncut(*requests, brokers=2, **more):
+def lossy(*requests, brokers=2, **more):
     """The bounds of a small scope with arbitrary message loss, delay and duplication."""
     usual = {"replicas": brokers, "frontends": 2, "first": WRITTEN, "most_segments": 2}
     return Bounds(brokers, requests=requests, repeats=True, **usual | more)
@@ -107,23 +107,23 @@ def message_of(event):
 
 
 SMALL = {
-    "roll": uncut(PRODUCE, ROLL),
-    "read": uncut(PRODUCE, READ, brokers=3),
-    "restart": uncut(PRODUCE, brokers=3, faults=("b3 restarts",), most_segments=1),
-    "disk": uncut(PRODUCE, faults=("b1 loses its disk", "b2 loses its disk"), ticks=("v1 ticks",)),
-    "damage": uncut(READ, brokers=3, faults=("b3 finds t/r0/s0 damaged",)),
-    "death": uncut(PRODUCE, brokers=3, faults=("b1 dies", "b2 restarts"), most_faults=2),
-    "full": uncut(PRODUCE, segment_max_bytes=1),
-    "writers": uncut(PRODUCE, "p2 asks f2 to produce a", first=()),
-    "split": uncut(PRODUCE, "o1 asks f2 to split t/r0", brokers=1, most_segments=1),
-    "timeout": uncut("o1 asks f2 to delete t", timeout=2, ticks=("f2 ticks", "f2 ticks")),
-    "vnodes": uncut("o1 asks f2 to add v2", "r1 asks f1 to commit 0:1 in t/r0", vnodes=2),
-    "ticks": uncut(coordinators=1, ticks=("c1 ticks", "c1 ticks and suspects b1")),
-    "reminder": uncut(PRODUCE, ticks=("b1 ticks",)),
-    "proposal": uncut(PRODUCE, first=(), patience=1, ticks=("v1 ticks",), faults=("v1 restarts",)),
-    "members": uncut("o1 asks f2 to add b3", "o2 asks f1 to retire b1", newcomers=1),
-    "health": uncut("o1 asks f2 to check the health", faults=("b1 finds t/r0/s0 damaged",)),
-    "free": uncut(brokers=1, coordinators=1, retention_max_bytes=0),
+    "roll": lossy(PRODUCE, ROLL),
+    "read": lossy(PRODUCE, READ, brokers=3),
+    "restart": lossy(PRODUCE, brokers=3, faults=("b3 restarts",), most_segments=1),
+    "disk": lossy(PRODUCE, faults=("b1 loses its disk", "b2 loses its disk"), ticks=("v1 ticks",)),
+    "damage": lossy(READ, brokers=3, faults=("b3 finds t/r0/s0 damaged",)),
+    "death": lossy(PRODUCE, brokers=3, faults=("b1 dies", "b2 restarts"), most_faults=2),
+    "full": lossy(PRODUCE, segment_max_bytes=1),
+    "writers": lossy(PRODUCE, "p2 asks f2 to produce a", first=()),
+    "split": lossy(PRODUCE, "o1 asks f2 to split t/r0", brokers=1, most_segments=1),
+    "timeout": lossy("o1 asks f2 to delete t", timeout=2, ticks=("f2 ticks", "f2 ticks")),
+    "vnodes": lossy("o1 asks f2 to add v2", "r1 asks f1 to commit 0:1 in t/r0", vnodes=2),
+    "ticks": lossy(coordinators=1, ticks=("c1 ticks", "c1 ticks and suspects b1")),
+    "reminder": lossy(PRODUCE, ticks=("b1 ticks",)),
+    "proposal": lossy(PRODUCE, first=(), patience=1, ticks=("v1 ticks",), faults=("v1 restarts",)),
+    "members": lossy("o1 asks f2 to add b3", "o2 asks f1 to retire b1", newcomers=1),
+    "health": lossy("o1 asks f2 to check the health", faults=("b1 finds t/r0/s0 damaged",)),
+    "free": lossy(brokers=1, coordinators=1, retention_max_bytes=0),
 }
 
 
@@ -179,7 +179,7 @@ def test_a_counterexample_is_a_short_run_of_the_plain_model_and_of_the_network()
     confirm_moves(model, trace)
     played = run_of(model, trace)
     again = play_script(played.player.network.layout, played.script, roles)
-    assert again.player.breaches == [(trace.law.name, harm_of(model, trace))]
+    assert again.player.violations == [(trace.law.name, harm_of(model, trace))]
     assert "more than once" in harm_of(model, trace)
     assert len(trace.moves) < 30
 
@@ -233,7 +233,7 @@ def test_a_counter_without_a_bound_is_named_and_decides_nothing():
     assert report.stopped_by.endswith("Store.count")
 
 
-WATCHED = uncut(coordinators=1, most_segments=1, goals={"failover": ("t/r0/s0 is sealed",)})
+WATCHED = lossy(coordinators=1, most_segments=1, goals={"failover": ("t/r0/s0 is sealed",)})
 
 
 def test_a_grace_period_is_outlasted():
@@ -255,7 +255,7 @@ def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
             return node, (Send("v1", coordinator.Expire(first)),)
         return coordinator.step(node, event)
 
-    report = searched(uncut(PRODUCE, brokers=1, coordinators=1), coordinator=confused)
+    report = searched(lossy(PRODUCE, brokers=1, coordinators=1), coordinator=confused)
 
     assert report.trace.law.name == "no_record_expires_before_its_time"
 
@@ -272,7 +272,7 @@ def test_a_coordinator_that_does_not_fit_the_round_abstraction_is_undecided():
     assert (report.verdict, "rounds" in report.stopped_by) == ("unfinished", True)
 
 
-ONE_HEAD = uncut(PRODUCE, brokers=3, frontends=1, coordinators=1, most_segments=1)
+ONE_HEAD = lossy(PRODUCE, brokers=3, frontends=1, coordinators=1, most_segments=1)
 
 
 @pytest.mark.long_except(every=2)
@@ -337,7 +337,7 @@ def test_the_verdict_says_that_the_coordinator_is_only_sampled(capsys, tmp_path)
 
 def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
     def sent_and_ticks():
-        made = attempt(uncut(PRODUCE, coordinators=1, most_segments=1), Method())
+        made = attempt(lossy(PRODUCE, coordinators=1, most_segments=1), Method())
         values = made.system.signals.values
         sent = {frozenset(values[it] for it in members(state.sent)) for state in made.search}
         return sent, made.system.free["c1"].ticked
@@ -411,7 +411,7 @@ def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them(v
 
     asked = PRODUCE, "p1 asks f2 to delete t", "p1 asks f1 to describe t"
 
-    trace = searched(uncut(*asked, brokers=1), frontend=stale).trace
+    trace = searched(lossy(*asked, brokers=1), frontend=stale).trace
 
     assert trace.law.name == "an_answer_was_true_during_its_request"
 
@@ -476,7 +476,7 @@ def no_produce_begins_after_the_seal(_truth, call):
     ],
     ids=["copies", "history"],
 )
-def test_a_judge_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
+def test_a_checker_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
     invariants = replace(SAFETY, **more)
     slim = attempt(SMALL["roll"], Method(), invariants)
 
@@ -506,7 +506,7 @@ def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
 
     trace = search(build_model("test", listed("target-bereft-open-disk"), roles)).trace
 
-    assert trace.remark == THEN_SERVICE
+    assert trace.remark == THEN_LIVENESS
     assert any("loses its disk" in move.label for move in trace.moves)
 
 
@@ -532,13 +532,13 @@ def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():
         is_deaf = node.disk.id and isinstance(message_of(event), Tail | Fence)
         return (node, ()) if is_deaf else store.step(node, event)
 
-    bounds = uncut(PRODUCE, brokers=3, faults=("b1 loses its disk",), service_samples=8)
+    bounds = lossy(PRODUCE, brokers=3, faults=("b1 loses its disk",), service_samples=8)
     model = build_model("test", bounds, Roles(store=unhealed))
 
     trace = search(model).trace
 
-    assert (len(trace.moves), trace.remark) == (1, THEN_SERVICE)
-    assert (trace.law.name, harm_of(model, trace)) in run_of(model, trace).player.breaches
+    assert (len(trace.moves), trace.remark) == (1, THEN_LIVENESS)
+    assert (trace.law.name, harm_of(model, trace)) in run_of(model, trace).player.violations
 
 
 # Generated scopes.
@@ -552,9 +552,9 @@ def test_pairwise_rows_cover_every_pair_of_values_from_two_columns():
             assert {(it[one], it[other]) for it in rows} == {*product(columns[one], columns[other])}
 
 
-def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation():
+def test_the_default_lossy_scopes_lose_nothing_and_have_each_operation():
     default = [
-        listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_uncut
+        listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_lossy
     ]
     asks = [ask for each in default for ask in TargetScope(each, Roles(), SAFETY).requests]
 
@@ -566,24 +566,24 @@ def test_the_default_uncut_scopes_lose_nothing_and_have_each_operation():
 # Files.
 
 OWN = f'[mine.network]\nrequests = ["{PRODUCE}"]\n'
-UNCUT = "repeats = true\nmost_segments = 1\n"
+LOSSY = "repeats = true\nmost_segments = 1\n"
 
 
 @pytest.mark.parametrize(
     ("settings", "code", "said"),
     [
-        (UNCUT + 'goals.late = ["b3 -> b1: Replicate", "b2 has t/r0/s0 open"]', Exit.OK, "holds"),
-        (UNCUT + 'goals.never = ["t/r0/s0 is sealed"]', Exit.UNDETERMINED, "never"),
-        (UNCUT + 'faults = ["b1 finds t/r0/s1 damaged"]', Exit.UNDETERMINED, "fault 1"),
-        (UNCUT + 'first = ["o1 asks f1 to seal t"]', Exit.UNDETERMINED, "p1.1 succeeds"),
-        (UNCUT + "most_states = 2", Exit.UNFINISHED, "most_states"),
+        (LOSSY + 'goals.late = ["b3 -> b1: Replicate", "b2 has t/r0/s0 open"]', Exit.OK, "holds"),
+        (LOSSY + 'goals.never = ["t/r0/s0 is sealed"]', Exit.UNDETERMINED, "never"),
+        (LOSSY + 'faults = ["b1 finds t/r0/s1 damaged"]', Exit.UNDETERMINED, "fault 1"),
+        (LOSSY + 'first = ["o1 asks f1 to seal t"]', Exit.UNDETERMINED, "p1.1 succeeds"),
+        (LOSSY + "most_states = 2", Exit.UNFINISHED, "most_states"),
         ("must_succeed = true\nmost_states = 2", Exit.UNFINISHED, "its setting most_states"),
         ("repeats = true\nmost_segments = [0]", Exit.UNDETERMINED, "p1.1 succeeds"),
         ("most_segments = 1", Exit.USAGE, "repeats = true"),
         ("most_moves = 1", Exit.USAGE, "most_segments"),
         ("repeats = true\nmost_segments = [1, 99]", Exit.USAGE, "from 0 to 9"),
-        (UNCUT + "must_succeed = true", Exit.USAGE, "service_samples"),
-        (UNCUT + 'coordinators = 1\nfaults = ["c1 restarts"]', Exit.USAGE, "list its `ticks`"),
+        (LOSSY + "must_succeed = true", Exit.USAGE, "service_samples"),
+        (LOSSY + 'coordinators = 1\nfaults = ["c1 restarts"]', Exit.USAGE, "list its `ticks`"),
         (f'repeats = true\nmost_segments = 0\nfirst = ["{WRITTEN[0]}"]', Exit.USAGE, "too low"),
     ],
 )
@@ -630,6 +630,6 @@ def test_a_limit_stops_the_search_and_the_report_says_what_was_sampled(capsys):
     assert run(command) == Exit.OK
     report = json.loads(capsys.readouterr().out)
     validator("check").validate(report)
-    *_, service, operators = report["scopes"][0]["notes"]
-    assert "a sample of 4 states" in service
+    *_, liveness, operators = report["scopes"][0]["notes"]
+    assert "a sample of 4 states" in liveness
     assert "only on a sample of runs" in operators

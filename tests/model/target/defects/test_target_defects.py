@@ -31,7 +31,7 @@ def test_a_defect_breaks_its_invariant(defect):
 def test_the_true_roles_survive_the_run_of_a_defect(name):
     played = ARRANGEMENTS[name].play(Roles(), name)
 
-    assert played.player.breaches == []
+    assert played.player.violations == []
     assert played.was_due
 
 
@@ -44,7 +44,7 @@ def test_every_invariant_is_seen_to_fail():
     assert {each.caught_by for each in TARGET_DEFECTS} == set(INVARIANTS)
 
 
-def test_each_defect_has_names_of_its_own_and_cites_a_clause():
+def test_each_defect_has_names_of_its_own_and_cites_a_rule():
     for defect in TARGET_DEFECTS:
         for name in (defect.name, defect.title.lower()):
             assert target_defect_named(name) is defect

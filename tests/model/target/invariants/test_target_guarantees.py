@@ -37,7 +37,7 @@ def test_messages_of_every_kind_keep_their_guarantees_in_runs():
     sent = set()
     for plain in (run_with_a_lost_large_tail(), *map(play_seed, range(1, 9))):
         run = with_messages_judged(plain)
-        assert not run.player.breaches
+        assert not run.player.violations
         sent |= {type(each.message) for played in run.player.played for each in played.sent}
 
     assert {each for each in GUARANTEES if GUARANTEES[each]} <= sent
@@ -56,9 +56,9 @@ def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
         again = run_target_case(case_of_run(short, Heading("false")))
 
     assert not run.broken
-    (breach,) = short.player.breaches
-    assert "Inventory" in breach.harm
-    assert statement_of(breach.invariant).clause
+    (violation,) = short.player.violations
+    assert "Inventory" in violation.harm
+    assert statement_of(violation.invariant).clause
     assert again.broken
     assert again.breaks_as_expected
 
@@ -82,7 +82,7 @@ def test_records_survive_the_loss_of_all_three_first_disks_in_turn():
     for place, disk in enumerate(first):
         stage.do(LoseDisk(disk.broker))
         stage.coordinate()
-        # The premise of the theorem: healing has finished before the next disk is lost.
+        # The precondition of the theorem: healing has finished before the next disk is lost.
         for segment in stage.truth.listed():
             assert all(stage.truth.copy_on(each, segment) for each in segment.replicas)
         stage.produce(str(place))

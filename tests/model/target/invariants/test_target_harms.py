@@ -16,7 +16,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def test_too_few_holders_are_counted_against_the_majority():
-    harm = target_defect_named("T05").play().player.breaches[0].harm
+    harm = target_defect_named("T05").play().player.violations[0].harm
 
     assert "on 1 of 3 replicas, where it must be on 2" in harm
     assert subject_of(harm) == SegmentId(ROOT, 0)

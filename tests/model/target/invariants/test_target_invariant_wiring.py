@@ -24,7 +24,7 @@ RUNS = 60
 def called(monkeypatch):
     """The invariants that runs have called. Those of a search get only what a search gives them."""
     found = set()
-    breaches_of = invariant_checker.breaches_of
+    violations_of = invariant_checker.violations_of
 
     def as_in_a_search(invariants, truth, subject):
         found.update(invariants)
@@ -32,9 +32,9 @@ def called(monkeypatch):
             truth = replace(truth, calls=NO_CALLS)
         elif isinstance(subject, Change | Call):
             truth = replace(truth, stores=NO_STORES, calls=visible_calls(truth.calls, subject))
-        return breaches_of(invariants, truth, subject)
+        return violations_of(invariants, truth, subject)
 
-    monkeypatch.setattr(invariant_checker, "breaches_of", as_in_a_search)
+    monkeypatch.setattr(invariant_checker, "violations_of", as_in_a_search)
     return found
 
 

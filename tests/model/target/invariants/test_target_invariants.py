@@ -1,4 +1,4 @@
-"""The judges of parts, cursors, last pages, brokers, health, the sweep and costs.
+"""The checkers of parts, cursors, last pages, brokers, health, the sweep and costs.
 
 Each story passes with the reference, and then fails with a forged answer or without a guard.
 """
@@ -10,7 +10,7 @@ import pytest
 from malachi_model.checker.model.target.invariants.statements import INVARIANTS
 from malachi_model.checker.model.target.invariants.terms import REVISION_1
 from malachi_model.checker.model.target.playing.liveness import Serve
-from malachi_model.checker.model.target.playing.player import BreachError
+from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.random.random_runs import play_script
 from malachi_model.checker.model.target.simulator.actions import DamageCopy, LoseDisk, Stop
 from malachi_model.checker.model.target.simulator.nodes import Roles
@@ -71,8 +71,8 @@ def broken_in(stage, story):
     """The invariants that break while a story goes on."""
     try:
         story()
-    except BreachError:
-        return {breach.invariant for breach in stage.player.breaches}
+    except ViolationError:
+        return {violation.invariant for violation in stage.player.violations}
     return set()
 
 

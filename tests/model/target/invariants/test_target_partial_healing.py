@@ -8,7 +8,7 @@ from malachi_model.checker.model.target.playing.liveness import (
     ROUNDS_PER_CHUNK,
     Serve,
 )
-from malachi_model.checker.model.target.playing.player import BreachError
+from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.target.scope_model import build_model
 from malachi_model.checker.model.target.scopes.bounds import Bounds
@@ -104,10 +104,10 @@ def with_a_damaged_copy(roles, **settings):
 def failure_of(stage):
     """Return the invariants that the liveness phase finds violated, and after how many rounds."""
     played = len(stage.player.played)
-    with pytest.raises(BreachError):
+    with pytest.raises(ViolationError):
         stage.end_faults(IDLE)
     ticks = [it for it in stage.player.played[played:] if getattr(it.action, "node", None) == "c1"]
-    return {each.invariant for each in stage.player.breaches}, len(ticks) - RECOVERY_ROUNDS
+    return {each.invariant for each in stage.player.violations}, len(ticks) - RECOVERY_ROUNDS
 
 
 def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
@@ -143,7 +143,7 @@ def test_a_store_that_forgets_a_damage_has_not_begun_to_heal():
     stage.roll(lose=kind("Tail"))
     stage.do(DamageCopy(stage.brokers()[1], stage.segment().id))
 
-    with pytest.raises(BreachError):
+    with pytest.raises(ViolationError):
         stage.do(Restart(stage.brokers()[1]))
 
 

@@ -99,7 +99,7 @@ def test_consumers_get_the_same_records_order_and_skips(examples):
             expected_records, expected_skips = documented.stream(range_id, max_records)
             log = target.truth.log(range_id)
             if log.start > 0 and not log.segments:
-                # The hole `expired-range`: see the next test.
+                # The bug `expired-range`: see the next test.
                 assert skips.pop().source_range_id == range_id
             assert records == expected_records
             assert stretches(skips) == stretches(expected_skips)
@@ -140,7 +140,7 @@ def play(documented, target, what, first, second, number):
 
 
 def test_the_one_difference_is_that_an_expired_range_keeps_its_end():
-    """The hole `expired-range`: the documented control plane forgets where such a range ends."""
+    """The bug `expired-range`: the documented control plane forgets where such a range ends."""
     retention = coordinating.RetentionPolicy(max_bytes=0)
     documented, target = both(1, retention)
     play(documented, target, "produce", 0, 0, 0)

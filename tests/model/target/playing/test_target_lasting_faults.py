@@ -1,4 +1,4 @@
-"""Service under faults that last."""
+"""Liveness under faults that last."""
 
 from malachi_model.checker.model.target.defects.arrangements import (
     acknowledge_without_one,
@@ -13,8 +13,8 @@ from testbed.defects.target_edits import edited
 from tests.support.target.target_stage import Stage, batch, either, kind
 
 
-def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_service():
-    def breaches():
+def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_liveness():
+    def violations():
         found = []
         for seed in range(4):
             stage = Stage()
@@ -23,9 +23,9 @@ def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_service():
             found += play_script(stage.network.layout, [*stage.script, plan]).broken
         return found
 
-    assert breaches() == []
+    assert violations() == []
     with edited("jobs", "silence=job.silence if is_same else 0", "silence=0"):
-        assert "every_valid_request_succeeds" in breaches()
+        assert "every_valid_request_succeeds" in violations()
 
 
 def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
@@ -40,7 +40,7 @@ def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
     assert stage.segment().primary == stage.network.store_of("b1").disk
 
 
-# The phase of service cuts none of the following links, so no seeded defect can show these guards.
+# The liveness phase cuts none of the following links, so no seeded defect can show these guards.
 
 
 def test_a_head_opens_beside_brokers_that_only_the_vnode_cannot_reach():

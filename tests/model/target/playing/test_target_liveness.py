@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.target.playing.liveness import BACKLOG_ROUNDS, Serve, Service
+from malachi_model.checker.model.target.playing.liveness import BACKLOG_ROUNDS, LivenessPhase, Serve
 from malachi_model.checker.model.target.random.random_runs import (
     play_script,
     play_seed,
@@ -236,18 +236,18 @@ def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segmen
 @pytest.mark.slow
 @sample_and_sweep("count", 100, 2_000)
 def test_the_reference_answers_each_request_within_its_round(count, monkeypatch):
-    demand = Service._demand_success  # noqa: SLF001 - the test wraps it
+    demand = LivenessPhase._demand_success  # noqa: SLF001 - the test wraps it
 
-    def noting(service, request, *others, **named):
-        call = service.truth.calls[request]
-        waits_for_the_dead = call.operation == CheckHealth() and service.dead
-        losses, segments = service.player.losses, service.truth.listed()
-        if service.is_due and call.result is None and not waits_for_the_dead:
-            too_few = len(service.live & service.truth.in_service()) < losses.majority
-            assert too_few or not all(losses.has_majority(it, service.dead) for it in segments)
-        return demand(service, request, *others, **named)
+    def noting(liveness, request, *others, **named):
+        call = liveness.truth.calls[request]
+        waits_for_the_dead = call.operation == CheckHealth() and liveness.dead
+        losses, segments = liveness.player.losses, liveness.truth.listed()
+        if liveness.is_due and call.result is None and not waits_for_the_dead:
+            too_few = len(liveness.live & liveness.truth.in_service()) < losses.majority
+            assert too_few or not all(losses.has_majority(it, liveness.dead) for it in segments)
+        return demand(liveness, request, *others, **named)
 
-    monkeypatch.setattr(Service, "_demand_success", noting)
+    monkeypatch.setattr(LivenessPhase, "_demand_success", noting)
 
     assert sum(play_seed(seed).was_due for seed in range(count)) > 0.9 * count
 

@@ -176,7 +176,7 @@ def fault_shown_by(run):
     """Name the fault of revision 2 at which a random run has ended, if it is one of liveness."""
     if not run.broken or not isinstance(plan := run.script[-1], Serve):
         return None
-    harm, retired = run.player.breaches[0].harm, run.player.truth.retired
+    harm, retired = run.player.violations[0].harm, run.player.truth.retired
     if run.broken == {"healing_finishes"} and plan.heals_under_load:
         return "healing"
     if run.broken == {"the_cluster_comes_to_rest"}:

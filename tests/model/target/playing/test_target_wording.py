@@ -5,7 +5,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.random.random_runs import play_seed
@@ -42,7 +42,7 @@ def asked(operation):
 def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
     player = asked(Produce("t", (Record(b"a", b"1"),)))
 
-    assert list(wording.run_lines(player.played, [Breach("a_law", "it is lost")])) == [
+    assert list(wording.run_lines(player.played, [Violation("a_law", "it is lost")])) == [
         "1. p1 asks f1, as p1.1: produce 1 record to t, key a",
         "2. p1 -> f1: Request p1.1, produce 1 record to t, key a",
         "3. f1 -> v1: OpenSegment in t for p1.1",

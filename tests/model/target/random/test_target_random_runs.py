@@ -23,13 +23,13 @@ DEFAULT_SEEDS = range(TARGET_RUNS[Level.QUICK])
 
 @pytest.mark.slow
 @sample_and_sweep("count", 60, 2_000)
-def test_the_judge_of_client_histories_agrees(count):
+def test_the_checker_of_client_histories_agrees(count):
     exits, races, due = Counter(), Counter(), 0
 
     for seed in range(1_000_000, 1_000_000 + count):
         run = play_seed(seed)
         verdict = verdict_of(lines_of(run.player))
-        assert (seed, run.player.breaches, verdict.anomalies) == (seed, [], [])
+        assert (seed, run.player.violations, verdict.anomalies) == (seed, [], [])
         exits[verdict.exit()] += 1
         races.update(run.player.races.reached)
         due += run.was_due
@@ -44,7 +44,7 @@ def test_the_judge_of_client_histories_agrees(count):
         assert races.keys() == RACES.keys()
 
 
-def test_the_judge_of_client_histories_notices_a_record_that_is_taken_from_a_run():
+def test_the_checker_of_client_histories_notices_a_record_that_is_taken_from_a_run():
     lines = next(
         lines
         for seed in range(50)
@@ -101,4 +101,4 @@ def test_the_default_runs_find_a_fault_of_revision_1(name):
 def test_the_mixed_runs_reach_each_branch_that_is_not_listed(tmp_path):
     with all_branches_reached(tmp_path / "report.json", LISTED["target"], "reference/target"):
         for seed in DEFAULT_SEEDS:
-            assert play_seed(seed).player.breaches == []
+            assert play_seed(seed).player.violations == []

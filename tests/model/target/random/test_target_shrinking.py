@@ -7,9 +7,9 @@ import pytest
 
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.model.target.invariants.ranking import worst_first
-from malachi_model.checker.model.target.invariants.truth import Breach
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.liveness import Serve
-from malachi_model.checker.model.target.playing.player import BreachError
+from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.target.playing.wording import operation_text
 from malachi_model.checker.model.target.random import simplifying
@@ -63,8 +63,8 @@ def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_sho
     seen = EARLY_ACK.play()
     stage = Stage(small_layout())
     stage.tick("c1")
-    with suppress(BreachError):
-        stage.player.fail(*seen.player.breaches)
+    with suppress(ViolationError):
+        stage.player.fail(*seen.player.violations)
     unseen = Run(stage.player, tuple(stage.script))
 
     assert not unseen.fails_like(seen, seen.broken)
@@ -73,9 +73,9 @@ def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_sho
 
 def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work():
     names = ["no_acknowledged_record_is_lost", "every_valid_request_succeeds", "healing_finishes"]
-    breaches = [Breach(name, "") for name in names]
+    violations = [Violation(name, "") for name in names]
 
-    assert worst_first(reversed(breaches)) == breaches
+    assert worst_first(reversed(violations)) == violations
 
 
 @pytest.mark.slow

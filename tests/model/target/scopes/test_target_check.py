@@ -108,7 +108,7 @@ def test_a_counterexample_is_a_list_of_messages_and_is_saved_as_a_case(capsys, g
     said = capsys.readouterr().out
     golden("check", said[said.index("What happened") :], "f1 -> b3: Append p1.1 to t/r0/s0")
     assert JUnitXml.fromfile(str(junit)).failures == 2  # the invariant, and the verdict
-    assert run(["run", str(tmp_path / "target-retry.toml")]) == Exit.OK  # it expects the breach
+    assert run(["run", str(tmp_path / "target-retry.toml")]) == Exit.OK  # it expects the violation
     assert "no_acknowledged_record_is_lost" in (tmp_path / "target-retry.toml").read_text()
 
 
@@ -121,9 +121,9 @@ def test_a_failing_random_run_is_reported_like_a_scope(capsys, monkeypatch, tmp_
 
     failed, seed = report["scopes"][-1], report["target_sampled"]["failing_seed"]
     assert (code, failed["name"]) == (Exit.BROKEN, f"target-seed-{seed}")
-    law = failed["trace"]["law"]["name"]
-    assert law == "no_acknowledged_record_is_lost"
-    assert f'law = "{law}"' in (tmp_path / f"target-seed-{seed}.toml").read_text()
+    invariant = failed["trace"]["law"]["name"]
+    assert invariant == "no_acknowledged_record_is_lost"
+    assert f'law = "{invariant}"' in (tmp_path / f"target-seed-{seed}.toml").read_text()
 
 
 @pytest.mark.usefixtures("small_check", "hasty")

@@ -73,9 +73,9 @@ def test_a_vnode_that_stamps_a_seal_with_the_true_time_is_caught(bounds):
     scope = replace(bounds, first=first, requests=(ROLL,))
     model = build_model("mine", scope, Roles(vnode=with_shifted_clock(vnode.step, -20)))
 
-    (breach,) = run_of(model, search(model).trace).player.breaches
+    (violation,) = run_of(model, search(model).trace).player.violations
 
-    assert "has the time 100 ms, but the vnode's clock shows 120 ms" in breach.harm
+    assert "has the time 100 ms, but the vnode's clock shows 120 ms" in violation.harm
 
 
 @pytest.mark.slow
@@ -114,11 +114,11 @@ def test_a_default_scope_catches_a_coordinator_that_computes_ages_without_a_sign
     name = "target-clockbehind-read-crash"
     model = build_model(name, bounds_of(name, scope_entries()))
 
-    (breach,) = run_of(model, search(model).trace).player.breaches
+    (violation,) = run_of(model, search(model).trace).player.violations
 
-    assert breach.invariant == "no_record_expires_before_its_time"
-    assert "sealed at 100 ms and has to be kept for 50 ms" in breach.harm
-    assert "no coordinator's clock has passed 0 ms" in breach.harm
+    assert violation.invariant == "no_record_expires_before_its_time"
+    assert "sealed at 100 ms and has to be kept for 50 ms" in violation.harm
+    assert "no coordinator's clock has passed 0 ms" in violation.harm
     assert scope_named(name).level is Level.QUICK
 
 

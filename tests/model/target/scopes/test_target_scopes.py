@@ -83,7 +83,7 @@ def test_a_scope_has_goals_and_every_invariant_of_safety(scope):
 
     check_contract(model)
     assert model.goals
-    assert {law.name for law in (*model.laws, *model.step_laws)} == {
+    assert {invariant.name for invariant in (*model.laws, *model.step_laws)} == {
         each.__name__ for each in SAFETY_INVARIANTS if each not in OPERATOR_INVARIANTS
     }
 
@@ -123,14 +123,14 @@ def test_no_step_reads_another_node_than_its_own():
     ],
     ids=["disk", "answer", "repeat", "handover"],
 )
-def test_the_judge_of_the_random_runs_confirms_a_counterexample(limits, roles, invariant):
+def test_the_checker_of_the_random_runs_confirms_a_counterexample(limits, roles, invariant):
     model, trace = counterexample(limits, roles)
     run = run_of(model, trace)
 
     again = play_script(run.player.network.layout, run.script, roles)
 
     assert trace.law.name == invariant
-    assert (invariant, harm_of(model, trace)) in again.player.breaches
+    assert (invariant, harm_of(model, trace)) in again.player.violations
     assert len(again.player.played) == len(run.script)
 
 
@@ -152,7 +152,7 @@ def test_a_store_gets_what_it_sends_to_itself():
     assert (report.verdict, report.goals[0].reached) == ("holds", True)
 
 
-def test_a_breach_in_the_first_run_is_a_counterexample_with_its_messages():
+def test_a_violation_in_the_first_run_is_a_counterexample_with_its_messages():
     limits = replace(ALONE, first=("p0 asks f1 to produce a",))
 
     model, trace = counterexample(limits, Roles(store=store_that_tells_the_next_offset))
