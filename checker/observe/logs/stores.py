@@ -46,6 +46,10 @@ class CopyState(NamedTuple):
     They may still have taken effect.
     """
 
+    def has_same_end_and_fence(self, later: "CopyState") -> bool:
+        """Whether the copy has neither changed its length nor gained or lost its fence since."""
+        return self.end == later.end and self.is_fenced == later.is_fenced
+
 
 def copy_after(event: LogEvent, segment_id: SegmentId) -> CopyState | None:
     """Return the state of a copy after a store's event; None after an error other than `sealed`."""
@@ -107,7 +111,7 @@ class StoreChecker:
         if before is not None:
             self._check_change(event, before, after)
         # If the end and the fence are unchanged, keep the first event that showed them.
-        is_same = before is not None and before[:3] == after[:3] and after.size is None
+        is_same = before is not None and before.has_same_end_and_fence(after) and after.size is None
         is_same = is_same and segment_id not in self._unsure
         self._unsure.discard(segment_id)
         self._copies[segment_id] = before if before and is_same else after

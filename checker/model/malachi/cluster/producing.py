@@ -235,12 +235,15 @@ def batch_reaches_follower(
         cluster.change_copy(Copied("copy", follower, segment_id, old, log, None, sent))
     is_held = isinstance(reply, Appended)
     cluster.detail(f"{follower} {'holds' if is_held else 'does not take'} {names}")
-    key, appends = (segment_id, before.end), cluster.callers.appends
+    key = segment_id, before.end
+    appends = cluster.callers.appends
     if request is None or key not in appends:
         return
-    holders, left = appends[key][0] + is_held, appends[key][1] - 1
-    if left and not cluster.rules.is_quorum(holders, sent.replica_set):
-        cluster.set_callers(appends=appends.set(key, (holders, left)))
+    holders, waiting = appends[key]
+    holders += is_held
+    waiting -= 1
+    if waiting and not cluster.rules.is_quorum(holders, sent.replica_set):
+        cluster.set_callers(appends=appends.set(key, (holders, waiting)))
         return
     cluster.set_callers(appends=appends.delete(key))
     answer = reply if cluster.rules.is_quorum(holders, sent.replica_set) else NO_QUORUM
