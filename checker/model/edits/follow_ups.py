@@ -62,6 +62,8 @@ EVENTS_AFTER_RELEASE = (0, 0, 1, 1, 2)  # often none, since they could repair th
 LIVENESS_PHASE = 0.6  # it takes twice as long as all the rest, and safety does not need it
 REQUESTS_AFTER_HEALING = 0.5  # some harm shows only in that no write succeeds any more
 FORGET_REQUESTS = 0.5  # a frontend that still waits would close a segment for a stuck coordinator
+OVERLAP = 0.4  # of the rewound follow-ups; the others keep the order of the undone requests
+LAST_DEATH = 0.4  # a spare replica would complete a majority, and so hide a stuck exchange
 
 # Requests.
 STALLED_REQUEST = 0.35  # the next events then meet a request that is half done
@@ -116,8 +118,12 @@ class FollowUp:
         dice = self.dice
         self._fates.choose_first_fates()
         self._fates.flow()
-        self._play_events(dice.choice(EVENTS_BEFORE_RELEASE))
-        self._redo(undone)
+        requests = [action for action in undone if isinstance(action, Ask)]
+        if len(requests) > 1 and dice.chance(OVERLAP):
+            self._overlap(requests)
+        else:
+            self._play_events(dice.choice(EVENTS_BEFORE_RELEASE))
+            self._redo(undone)
         self._fates.release()
         if undone and not self.player.has_differed:
             return  # The unedited roles would have done the same, so there is no harm to find.
@@ -160,6 +166,17 @@ class FollowUp:
             elif not isinstance(action, Deliver | Drop) and self.network.is_possible(action):
                 self._fates.do(action)
             self._fates.flow()
+
+    def _overlap(self, requests: Sequence[Ask]) -> None:
+        """Begin the last of some requests first, and let the others happen while it is half done.
+
+        The earlier requests have led the last one into edited code. It now gets there when it has
+        already had some effect.
+        """
+        *earlier, last = requests
+        self._fates.do(Ask(self._next_request(), last.frontend, last.operation))
+        self._fates.flow_part_way()
+        self._redo(earlier)
 
     # Old messages.
 
@@ -418,8 +435,13 @@ class FollowUp:
         """
         dice, network, layout = self.dice, self.network, self.layout
         self.player.stop_comparing()
+        absent = sorted(self._suspects() - network.dead)
         for node in sorted(network.stopped - network.dead):
             self._fates.do(Restart(node))
+        if dice.chance(LAST_DEATH):
+            broker = dice.choice(absent) if absent else self.victims.broker()
+            if death := self.victims.death(broker):
+                self._fates.do(death)
         kept = self._one_of(layout.coordinators)
         for node in layout.coordinators:
             if node != kept and network.stopped.isdisjoint((node, kept)):

@@ -360,6 +360,7 @@ class _Surroundings:
     def __init__(self) -> None:
         self._stores: dict[Address, Store] = {}
         self._last_change: dict[Address, str] = {}
+        self._last_segment: dict[Address, SegmentId] = {}
 
     def note(self, played: Played) -> None:
         """Note which event has last changed the step's node, and the new state of a store."""
@@ -367,6 +368,8 @@ class _Surroundings:
         assert played.node is not None
         if (after := played.step.after) is not played.before:
             self._last_change[played.node] = _cause_of(played.step.event)
+            if segment_id := _segment_in(played.step.event):
+                self._last_segment[played.node] = segment_id
             if isinstance(after, Store):
                 self._stores[played.node] = after
 
@@ -376,11 +379,12 @@ class _Surroundings:
         Of each copy, it keeps only the status, and whether the copy is shorter than the longest.
         """
         # A tick names no segment, but the messages that the edit adds to it or omits may do so.
+        # If the edit only changes the state, we take the segment that the node last heard about.
         subjects = (
             event,
             *(differing_messages(step.recorded, step.current) if step.differs else ()),
         )
-        segment_id = next(filter(None, map(_segment_in, subjects)), None)
+        segment_id = next(filter(None, map(_segment_in, subjects)), self._last_segment.get(node))
         copies = [
             state.copies[segment_id]
             for state in self._stores.values()
