@@ -241,6 +241,10 @@ class Workload:
         key, count = self.contents.key(self.dice), self._batch_length()
         return self._batch(request, name, [key] * count)
 
+    def every_key(self, request: RequestId, name: TopicName) -> Produce:
+        """Draw a batch with one record for each key, which therefore spans the ranges."""
+        return self._batch(request, name, KEYS)
+
     def one_record(
         self, request: RequestId, name: TopicName, key: bytes | None, length: int = 0
     ) -> Produce:

@@ -10,7 +10,8 @@ A hold may also end in a long loss, in which every message of its kind is lost f
 outlasts a node that gives up after some retries.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -144,6 +145,13 @@ class ReactiveFaults:
             if ("paused", node) not in self._lasting:
                 self.do(Fire(node, suspects))
         self.flow()
+
+    @contextmanager
+    def stalled(self) -> Iterator[None]:
+        """Set the messages that are under way aside. Afterwards they go on, in any order."""
+        waiting, self._ready = self._ready, []
+        yield
+        self._ready += self.dice.sample(waiting, len(waiting))
 
     def trap(self, kind: str) -> None:
         """Hold back all messages of a kind until this move ends."""

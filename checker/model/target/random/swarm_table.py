@@ -102,6 +102,8 @@ SETTINGS = (
     Setting("frontends", 1, (2,), chance=0.5),
     Setting("coordinators", 1, (2,)),
     Setting("topics", 1, (2,)),
+    # The run begins with a split, and writes to all ranges at once. Otherwise most stay empty.
+    Setting("wide_writes", plain=False, others=(True,), chance=0.3),
     Setting("bits", 2, (1, 3, 4), chance=0.5),
     Setting("next_offset", 0, tuple((1 << bits) - 2 for bits in OFFSET_BITS), chance=0.15),
     Setting("next_segment", 0, OLD_SEGMENT_NUMBERS, chance=0.15),
