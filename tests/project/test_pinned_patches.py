@@ -11,7 +11,11 @@ from malachi_model.checker.versions.record_format import decode_record
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
 
-PATCHES = sorted((ROOT / "tests/data").rglob("*.patch"))
+EXAMPLES = ("idempotent_producers", "new_request")
+"""Readers of the guide apply these to today's rules, and so do the tests of the guide."""
+PATCHES = sorted(
+    path for path in (ROOT / "tests/data").rglob("*.patch") if path.parent.name not in EXAMPLES
+)
 STORE = "reference/target/store.py"
 RECORD = recorded_rules.FILE
 
