@@ -69,7 +69,7 @@ def register_unchecked(view: View, request: RegisterSegment) -> Answered:
     return with_segment(view, request.segment_id, segment), Ok()
 
 
-@defect("D12", "command", "roll", 6, "a_recorded_length_is_final")
+@defect("D12", rule="command", scope="roll", steps=6, invariant="a_recorded_length_is_final")
 def conflict_overwrites(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-19] The control plane lets a second seal overwrite a segment's recorded length."""
     answered, reply = original(view, request)
@@ -93,7 +93,7 @@ def alter_repeated_seal(
     return with_segment(view, request.segment_id, move(segment)), reply
 
 
-@change("command", "roll", EQUAL)
+@change(rule="command", scope="roll", invariant=EQUAL)
 def equal_seal_moves_the_bytes(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the segment's recorded byte size."""
     return alter_repeated_seal(
@@ -101,7 +101,7 @@ def equal_seal_moves_the_bytes(original: Answering, view: View, request: Command
     )
 
 
-@change("command", "roll", EQUAL)
+@change(rule="command", scope="roll", invariant=EQUAL)
 def equal_seal_moves_the_time(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length changes the recorded time of the seal."""
     return alter_repeated_seal(
@@ -109,7 +109,7 @@ def equal_seal_moves_the_time(original: Answering, view: View, request: Command)
     )
 
 
-@change("command", "roll", EQUAL)
+@change(rule="command", scope="roll", invariant=EQUAL)
 def equal_seal_moves_the_replicas(original: Answering, view: View, request: Command) -> Answered:
     """Repeating a seal with the same length removes the segment's first replica."""
     return alter_repeated_seal(
@@ -117,7 +117,7 @@ def equal_seal_moves_the_replicas(original: Answering, view: View, request: Comm
     )
 
 
-@defect("D96", "command", "race", 3, "a_range_has_at_most_one_head")
+@defect("D96", rule="command", scope="race", steps=3, invariant="a_range_has_at_most_one_head")
 def second_head_registered(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-17] The control plane registers a new segment for a range that already has an active
     segment.
@@ -128,7 +128,7 @@ def second_head_registered(original: Answering, view: View, request: Command) ->
     return answered, reply
 
 
-@change("command", "roll", "the_segments_of_a_range_tile_its_offsets")
+@change(rule="command", scope="roll", invariant="the_segments_of_a_range_tile_its_offsets")
 def registers_anywhere(original: Answering, view: View, request: Command) -> Answered:
     """The control plane registers a segment that does not start where the previous one ends."""
     answered, reply = original(view, request)
@@ -137,7 +137,13 @@ def registers_anywhere(original: Answering, view: View, request: Command) -> Ans
     return answered, reply
 
 
-@defect("D117", "command", "expire-remembered", 14, "a_range_has_at_most_one_head")
+@defect(
+    "D117",
+    rule="command",
+    scope="expire-remembered",
+    steps=14,
+    invariant="a_range_has_at_most_one_head",
+)
 def expired_id_taken(_: object, view: View, request: Command) -> Answered:
     """[RNG-16] The control plane registers a segment with a lower id than those that the range
     lists.
@@ -145,7 +151,9 @@ def expired_id_taken(_: object, view: View, request: Command) -> Answered:
     return vnodes.command(view, request, NOW)
 
 
-@defect("D80", "command", "refresh", 2, "only_a_sealed_segment_is_removed")
+@defect(
+    "D80", rule="command", scope="refresh", steps=2, invariant="only_a_sealed_segment_is_removed"
+)
 def head_removed(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-20] The control plane removes a segment without checking that it is sealed."""
     now, reply = original(view, request)
@@ -161,10 +169,10 @@ def bring_newest_view(_: object, newest: View, *_given: object) -> View:
 
 @defect(
     "D69",
-    "command",
-    "read-group-raft",
-    4,
-    "a_group_resumes_where_it_committed",
+    rule="command",
+    scope="read-group-raft",
+    steps=4,
+    invariant="a_group_resumes_where_it_committed",
     bring=bring_newest_view,
 )
 def commit_lost(original: Answering, view: View, request: Command) -> Answered:
@@ -173,7 +181,9 @@ def commit_lost(original: Answering, view: View, request: Command) -> Answered:
     return (view if isinstance(request, CommitOffset) else answered), reply
 
 
-@defect("D114", "command", "journal", 2, "a_commit_that_is_answered_stands")
+@defect(
+    "D114", rule="command", scope="journal", steps=2, invariant="a_commit_that_is_answered_stands"
+)
 def first_commit_stays(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-24] The control plane answers ok to a later commit, but keeps the old position."""
     now, reply = original(view, request)
@@ -183,7 +193,13 @@ def first_commit_stays(original: Answering, view: View, request: Command) -> Ans
     return (view if (request.group, request.topic) in held else now), reply
 
 
-@defect("D163", "commit_offset", "journal", 1, "a_request_is_answered_by_the_control_plane")
+@defect(
+    "D163",
+    rule="commit_offset",
+    scope="journal",
+    steps=1,
+    invariant="a_request_is_answered_by_the_control_plane",
+)
 def commit_always_ok(
     original: Callable[..., Commanded], front: Frontend, *given: object
 ) -> Commanded:
@@ -203,7 +219,7 @@ def always_due(*_: object) -> bool:
     return True
 
 
-@defect("D71", "command", "split", 3, "a_retired_range_has_no_head")
+@defect("D71", rule="command", scope="split", steps=3, invariant="a_retired_range_has_no_head")
 def split_under_a_head(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane splits or merges a range with an active segment."""
     answered, reply = original(view, request)
@@ -219,21 +235,39 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
     return with_metadata(view, topic, after), reply
 
 
-@defect("D50", "command", "split", 4, "a_retired_range_takes_no_record", is_due=always_due)
+@defect(
+    "D50",
+    rule="command",
+    scope="split",
+    steps=4,
+    invariant="a_retired_range_takes_no_record",
+    is_due=always_due,
+)
 def split_before_fence(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane splits a range before its active segment is fenced."""
     return split_under_a_head(original, view, request)
 
 
 @defect(
-    "D51", "command", "merge", 6, "a_queue_grows_at_its_back_alone", is_due=is_first_parent_ready
+    "D51",
+    rule="command",
+    scope="merge",
+    steps=6,
+    invariant="a_queue_grows_at_its_back_alone",
+    is_due=is_first_parent_ready,
 )
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""
     return split_under_a_head(original, view, request)
 
 
-@defect("D61", "command", "merge", 3, "an_ancestor_is_listed_once_and_after_its_own")
+@defect(
+    "D61",
+    rule="command",
+    scope="merge",
+    steps=3,
+    invariant="an_ancestor_is_listed_once_and_after_its_own",
+)
 def shared_ancestor_twice(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-12] A merged range lists an ancestor twice if both its parents descend from it."""
     answered, reply = original(view, request)
@@ -266,7 +300,9 @@ def alter_split(
     return with_metadata(answered, topic, metadata), reply
 
 
-@defect("D76", "command", "split", 2, "the_active_ranges_tile_the_keyspace")
+@defect(
+    "D76", rule="command", scope="split", steps=2, invariant="the_active_ranges_tile_the_keyspace"
+)
 def children_overlap(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-10] The first child of a split gets all the parent's keys instead of half."""
 
@@ -280,7 +316,13 @@ def children_overlap(original: Answering, view: View, request: Command) -> Answe
     return alter_split(original, view, request, widen_first_child)
 
 
-@defect("D77", "command", "split", 2, "a_range_that_was_listed_keeps_its_block")
+@defect(
+    "D77",
+    rule="command",
+    scope="split",
+    steps=2,
+    invariant="a_range_that_was_listed_keeps_its_block",
+)
 def id_taken_again(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-8] The first child of a split reuses the id of its parent range."""
 
@@ -292,7 +334,7 @@ def id_taken_again(original: Answering, view: View, request: Command) -> Answere
     return alter_split(original, view, request, reuse_parent_id)
 
 
-@defect("D78", "command", "split", 5, "a_reshape_moves_no_segment")
+@defect("D78", rule="command", scope="split", steps=5, invariant="a_reshape_moves_no_segment")
 def segments_carried(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-47] A split gives the segments of the parent to the first child."""
 
@@ -304,7 +346,9 @@ def segments_carried(original: Answering, view: View, request: Command) -> Answe
     return alter_split(original, view, request, move_segments)
 
 
-@defect("D72", "split_range", "split", 3, "a_refused_reshape_changes_nothing")
+@defect(
+    "D72", rule="split_range", scope="split", steps=3, invariant="a_refused_reshape_changes_nothing"
+)
 def refused_reshape_kept(
     _: object, front: Frontend, range_id: RangeId, tell: CommandFun
 ) -> Commanded:
@@ -316,10 +360,10 @@ def refused_reshape_kept(
 
 @defect(
     "D49",
-    "split_range",
-    "split",
-    7,
-    "an_acknowledged_record_stands_in_the_queue_of_its_key",
+    rule="split_range",
+    scope="split",
+    steps=7,
+    invariant="an_acknowledged_record_stands_in_the_queue_of_its_key",
     is_due=always_due,
 )
 def split_seals_itself(
@@ -336,7 +380,13 @@ def split_seals_itself(
     return original(front, range_id, tell)
 
 
-@defect("D40", "bring", "roll", 3, "a_command_brings_the_control_planes_own_view")
+@defect(
+    "D40",
+    rule="bring",
+    scope="roll",
+    steps=3,
+    invariant="a_command_brings_the_control_planes_own_view",
+)
 def refused_applied_locally(
     original: Callable[..., View], newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
@@ -346,7 +396,13 @@ def refused_applied_locally(
     return original(newest, held, request, reply)
 
 
-@defect("D115", "bring", "journal", 2, "a_command_changes_the_view_only_by_its_answer")
+@defect(
+    "D115",
+    rule="bring",
+    scope="journal",
+    steps=2,
+    invariant="a_command_changes_the_view_only_by_its_answer",
+)
 def own_view_comes_back(_: object, *given: object) -> View:
     """[RNG-43] A command's answer carries the frontend's own view, not the control plane's."""
     return view_with_own_command(*given)  # type: ignore[arg-type] # as bring is called

@@ -31,7 +31,13 @@ Records = tuple[Record, ...]
 FAILED = "a_plan_that_fails_changes_nothing"
 
 
-@defect("D06", "adopt_answer", "roll", 5, "an_answered_batch_is_acknowledged_where_it_stands")
+@defect(
+    "D06",
+    rule="adopt_answer",
+    scope="roll",
+    steps=5,
+    invariant="an_answered_batch_is_acknowledged_where_it_stands",
+)
 def offset_mismatch_fails(
     original: Callable[..., tuple[Frontend, bool]], front: Frontend, sent: Dispatch, last: Offset
 ) -> tuple[Frontend, bool]:
@@ -41,10 +47,10 @@ def offset_mismatch_fails(
 
 @defect(
     "D18",
-    "adopt_offsets",
-    "retention:batches=1+1",
-    14,
-    "an_answer_for_another_segment_changes_nothing",
+    rule="adopt_offsets",
+    scope="retention:batches=1+1",
+    steps=14,
+    invariant="an_answer_for_another_segment_changes_nothing",
 )
 def adopt_unguarded(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
@@ -56,7 +62,9 @@ def adopt_unguarded(
     return replace(raised, unrecovered=front.unrecovered - {range_id})
 
 
-@change("adopt_offsets", "batches", "an_answer_for_another_segment_changes_nothing")
+@change(
+    rule="adopt_offsets", scope="batches", invariant="an_answer_for_another_segment_changes_nothing"
+)
 def adopt_for_any_segment(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
 ) -> Frontend:
@@ -64,7 +72,13 @@ def adopt_for_any_segment(
     return with_counter(front, range_id, Offset(last + 1))
 
 
-@defect("D19", "adopt_offsets", "batches", 4, "an_answer_only_raises_the_counter")
+@defect(
+    "D19",
+    rule="adopt_offsets",
+    scope="batches",
+    steps=4,
+    invariant="an_answer_only_raises_the_counter",
+)
 def adopt_sets(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, last: Offset
 ) -> Frontend:
@@ -76,13 +90,17 @@ def adopt_sets(
     return with_counter(adopted, range_id, Offset(last + 1))
 
 
-@defect("D32", "adopt_offsets", "roll", 7, "an_adopted_answer_ends_the_wait")
+@defect(
+    "D32", rule="adopt_offsets", scope="roll", steps=7, invariant="an_adopted_answer_ends_the_wait"
+)
 def unrecovered_blocks_writes(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[PRD-25] A range's end stays marked as unknown after the primary acknowledges a batch."""
     return replace(original(front, *given), unrecovered=front.unrecovered)
 
 
-@defect("D42", "give_up", "roll", 2, "a_failed_batch_gives_no_offsets_back")
+@defect(
+    "D42", rule="give_up", scope="roll", steps=2, invariant="a_failed_batch_gives_no_offsets_back"
+)
 def offsets_given_back(_: object, front: Frontend, range_id: RangeId, count: Count) -> Frontend:
     """[PRD-18, PRD-28] When a batch fails, the frontend lowers its offset counter by the batch's
     size.
@@ -90,13 +108,25 @@ def offsets_given_back(_: object, front: Frontend, range_id: RangeId, count: Cou
     return with_counter(front, range_id, Offset(counter_of(front, range_id) - count))
 
 
-@defect("D131", "is_planned_again", "roll", 5, "a_refused_batch_is_held_once_behind_an_own_fence")
+@defect(
+    "D131",
+    rule="is_planned_again",
+    scope="roll",
+    steps=5,
+    invariant="a_refused_batch_is_held_once_behind_an_own_fence",
+)
 def own_refusal_handed_on(_: object, _is_own: bool, _is_again: bool) -> bool:
     """[PRD-29] A batch refused because of the frontend's own fence fails, and is not retried."""
     return False
 
 
-@defect("D28", "produce_plan", "roll", 1, "a_range_stays_writable_while_it_owes_a_roll")
+@defect(
+    "D28",
+    rule="produce_plan",
+    scope="roll",
+    steps=1,
+    invariant="a_range_stays_writable_while_it_owes_a_roll",
+)
 def roll_is_a_barrier(original: Planning, front: Frontend, *given: object) -> Plan:
     """[ROL-12] A frontend drops its cached active segment as soon as a roll is pending, before the
     fence.
@@ -107,7 +137,7 @@ def roll_is_a_barrier(original: Planning, front: Frontend, *given: object) -> Pl
     return planned, reply
 
 
-@defect("D41", "produce_plan", "faults", 1, FAILED)
+@defect("D41", rule="produce_plan", scope="faults", steps=1, invariant=FAILED)
 def plan_leaks(
     original: Planning, front: Frontend, topic: TopicName, records: Records, *given: object
 ) -> Plan:
@@ -122,14 +152,14 @@ def plan_leaks(
     return planned, reply
 
 
-@change("produce_plan", "roll", "a_plan_raises_the_counter_by_its_batch")
+@change(rule="produce_plan", scope="roll", invariant="a_plan_raises_the_counter_by_its_batch")
 def plan_without_reserving(original: Planning, front: Frontend, *given: object) -> Plan:
     """A frontend plans a batch without advancing its offset counter."""
     planned, reply = original(front, *given)
     return replace(planned, offsets=front.offsets), reply
 
 
-@defect("D130", "produce_plan", "race", 6, FAILED)
+@defect("D130", rule="produce_plan", scope="race", steps=6, invariant=FAILED)
 def lost_race_view_kept(
     original: Planning,
     front: Frontend,
@@ -153,7 +183,13 @@ def lost_race_view_kept(
     return (replace(planned, view=brought[-1]) if is_lost else planned), reply
 
 
-@defect("D113", "produce_plan", "refresh", 1, "a_topic_is_unknown_only_where_the_view_lists_none")
+@defect(
+    "D113",
+    rule="produce_plan",
+    scope="refresh",
+    steps=1,
+    invariant="a_topic_is_unknown_only_where_the_view_lists_none",
+)
 def unopened_is_unknown(
     original: Planning, front: Frontend, topic: TopicName, *given: object
 ) -> Plan:
@@ -177,7 +213,13 @@ def options_defect(change: Callable[[Options], Options]) -> Planning:
     return plan_with_options
 
 
-@defect("D70", "produce_plan", "merge", 3, "a_record_lies_in_the_range_that_owns_its_key")
+@defect(
+    "D70",
+    rule="produce_plan",
+    scope="merge",
+    steps=3,
+    invariant="a_record_lies_in_the_range_that_owns_its_key",
+)
 @options_defect
 def key_hashed_elsewhere(options: Options) -> Options:
     """[PRD-3] A frontend maps keys to ranges with a different hash function than the others."""
@@ -188,14 +230,26 @@ def key_hashed_elsewhere(options: Options) -> Options:
     return replace(options, position_fun=mirrored_position)
 
 
-@defect("D82", "produce_plan", "policy", 2, "a_new_segment_is_placed_on_brokers_that_are_there")
+@defect(
+    "D82",
+    rule="produce_plan",
+    scope="policy",
+    steps=2,
+    invariant="a_new_segment_is_placed_on_brokers_that_are_there",
+)
 @options_defect
 def brokers_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend places new segments on the brokers that it knew at its start."""
     return replace(options, brokers=COMMANDED["policy"].options.brokers)
 
 
-@defect("D83", "produce_plan", "policy", 2, "a_new_segment_spans_as_many_domains_as_it_can")
+@defect(
+    "D83",
+    rule="produce_plan",
+    scope="policy",
+    steps=2,
+    invariant="a_new_segment_spans_as_many_domains_as_it_can",
+)
 @options_defect
 def racks_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend spreads replicas by the broker attributes that it knew at its start."""
@@ -203,7 +257,11 @@ def racks_as_opened(options: Options) -> Options:
 
 
 @defect(
-    "D85", "produce_plan", "policy", 1, "a_new_segment_has_the_replicas_asked_for_or_all_there_are"
+    "D85",
+    rule="produce_plan",
+    scope="policy",
+    steps=1,
+    invariant="a_new_segment_has_the_replicas_asked_for_or_all_there_are",
 )
 @options_defect
 def one_replica_more(options: Options) -> Options:
@@ -211,21 +269,39 @@ def one_replica_more(options: Options) -> Options:
     return replace(options, replication_factor=options.replication_factor + 1)
 
 
-@defect("D86", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
+@defect(
+    "D86",
+    rule="produce_plan",
+    scope="policy",
+    steps=3,
+    invariant="a_hard_policy_places_nothing_thinly",
+)
 @options_defect
 def hard_is_soft(options: Options) -> Options:
     """[PLC-10] A hard placement policy accepts replicas that span too few failure domains."""
     return replace(options, placement_policy="soft")
 
 
-@defect("D87", "produce_plan", "policy", 1, "a_placement_is_refused_only_where_domains_are_missing")
+@defect(
+    "D87",
+    rule="produce_plan",
+    scope="policy",
+    steps=1,
+    invariant="a_placement_is_refused_only_where_domains_are_missing",
+)
 @options_defect
 def one_domain_more(options: Options) -> Options:
     """[PLC-10] A segment is refused although it spans exactly the required failure domains."""
     return replace(options, min_domains=(options.min_domains or 0) + 1)
 
 
-@defect("D84", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
+@defect(
+    "D84",
+    rule="produce_plan",
+    scope="policy",
+    steps=3,
+    invariant="a_hard_policy_places_nothing_thinly",
+)
 def policy_ignored(
     plan: Planning, front: Frontend, topic: TopicName, records: Records, tell: object, *_: object
 ) -> Plan:
@@ -233,13 +309,21 @@ def policy_ignored(
     return plan(front, topic, records, tell)
 
 
-@defect("D81", "set_brokers", "policy", 1, "what_the_membership_says_is_taken_over")
+@defect(
+    "D81",
+    rule="set_brokers",
+    scope="policy",
+    steps=1,
+    invariant="what_the_membership_says_is_taken_over",
+)
 def members_ignored(_: object, front: Frontend, _brokers: Iterable[Broker]) -> Frontend:
     """[PLC-15] A frontend ignores updates to the list of brokers."""
     return front
 
 
-@defect("D88", "domain_violations", "policy", 3, "thin_segments_are_counted")
+@defect(
+    "D88", rule="domain_violations", scope="policy", steps=3, invariant="thin_segments_are_counted"
+)
 def own_topics_counted(_: object, front: Frontend) -> Map[TopicName, Count]:
     """[PLC-18] Segments in too few failure domains are counted only for topics that the frontend
     writes to.

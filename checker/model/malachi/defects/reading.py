@@ -70,19 +70,31 @@ def with_only_segments(front: Frontend, range_id: RangeId, kept: set[SegmentId])
     return with_changed_view(front, range_id, without_others)
 
 
-@defect("D30", "read_consume", "read-holes", 3, "a_range_whose_end_is_unknown_serves_no_page")
+@defect(
+    "D30",
+    rule="read_consume",
+    scope="read-holes",
+    steps=3,
+    invariant="a_range_whose_end_is_unknown_serves_no_page",
+)
 def unknown_end_served(original: Paging, front: Frontend, *given: object) -> Answer:
     """[RDG-16] A frontend serves a page of a range without knowing where the range ends."""
     return original(replace(front, unrecovered=frozenset[RangeId]()), *given)
 
 
-@defect("D120", "read_consume", "recover", 3, "an_unrecovered_range_is_not_read")
+@defect(
+    "D120",
+    rule="read_consume",
+    scope="recover",
+    steps=3,
+    invariant="an_unrecovered_range_is_not_read",
+)
 def unrecovered_range_served(original: Paging, front: Frontend, *given: object) -> Answer:
     """[RDG-16] A frontend serves a range up to its offset counter before it learns the real end."""
     return unknown_end_served(original, front, *given)
 
 
-@defect("D52", "read_consume", "read-holes", 8, READ_TO_THE_END)
+@defect("D52", rule="read_consume", scope="read-holes", steps=8, invariant=READ_TO_THE_END)
 def hole_wedges(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
@@ -109,7 +121,13 @@ def with_view_cut_at_gap(front: Frontend, range_id: RangeId, offset: Offset) -> 
     return with_only_segments(front, range_id, kept)
 
 
-@defect("D54", "read", "read-holes", 4, "a_read_answers_the_next_listed_record")
+@defect(
+    "D54",
+    rule="read",
+    scope="read-holes",
+    steps=4,
+    invariant="a_read_answers_the_next_listed_record",
+)
 def zero_length_wedges(
     original: Callable[..., ReadReply], front: Frontend, range_id: RangeId, *given: object
 ) -> ReadReply:
@@ -125,7 +143,7 @@ def zero_length_wedges(
     return original(with_only_segments(front, range_id, firsts), range_id, *given)
 
 
-@change("read_consume", "read-overrun", "a_page_never_goes_back")
+@change(rule="read_consume", scope="read-overrun", invariant="a_page_never_goes_back")
 def page_leads_back(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
@@ -134,7 +152,7 @@ def page_leads_back(
     return replace(page, cursor=START) if isinstance(page, Page) and cursor != START else page
 
 
-@defect("D53", "read_consume", "read", 6, BETWEEN)
+@defect("D53", rule="read_consume", scope="read", steps=6, invariant=BETWEEN)
 def count_from_request(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
@@ -170,14 +188,16 @@ def store_read_defect(change: Callable[[Frontend, Count, Stores, StoreRead], Rea
     return read_page
 
 
-@defect("D55", "read_consume", "read-overrun", 1, BETWEEN)
+@defect("D55", rule="read_consume", scope="read-overrun", steps=1, invariant=BETWEEN)
 @store_read_defect
 def no_clamp(_front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-6] A read asks a sealed segment for records beyond its recorded length."""
     return stores(*read._replace(at_most=most))
 
 
-@defect("D74", "read_consume", "read", 6, "a_page_keeps_within_its_budget")
+@defect(
+    "D74", rule="read_consume", scope="read", steps=6, invariant="a_page_keeps_within_its_budget"
+)
 @store_read_defect
 def page_overfull(front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-9] A read asks each segment for a full page, even if the page already has records."""
@@ -191,7 +211,7 @@ def segments_in(front: Frontend) -> dict[SegmentId, Segment]:
     return {each: one for part in front.view.vnodes.values() for each, one in part.segments.items()}
 
 
-@defect("D57", "read_consume", "read", 3, "a_failed_read_fails_the_page")
+@defect("D57", rule="read_consume", scope="read", steps=3, invariant="a_failed_read_fails_the_page")
 @store_read_defect
 def error_is_eof(_front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-8] A frontend treats a failed read from a store as the end of the data."""
@@ -199,14 +219,20 @@ def error_is_eof(_front: Frontend, _most: Count, stores: Stores, read: StoreRead
     return Eof() if isinstance(reply, Refusal) else reply
 
 
-@defect("D67", "read_consume", "read", 3, "a_page_asks_primaries_alone")
+@defect("D67", rule="read_consume", scope="read", steps=3, invariant="a_page_asks_primaries_alone")
 @store_read_defect
 def last_replica_asked(front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-7] A read asks the last replica of a segment instead of its primary."""
     return stores(*read._replace(broker=segments_in(front)[read.segment_id].replica_set[-1]))
 
 
-@defect("D58", "read_consume", "read", 1, "a_consumer_never_leaves_the_range_itself")
+@defect(
+    "D58",
+    rule="read_consume",
+    scope="read",
+    steps=1,
+    invariant="a_consumer_never_leaves_the_range_itself",
+)
 def self_source_ends(
     original: Paging,
     front: Frontend,
@@ -222,14 +248,26 @@ def self_source_ends(
     return replace(page, cursor=Cursor(len(sources_of(front, range_id)), Offset(0)))
 
 
-@defect("D73", "read_consume", "read", 6, "a_page_lists_what_it_passed_and_is_no_longer_stored")
+@defect(
+    "D73",
+    rule="read_consume",
+    scope="read",
+    steps=6,
+    invariant="a_page_lists_what_it_passed_and_is_no_longer_stored",
+)
 def skips_unsaid(original: Paging, *given: object) -> Answer:
     """[RDG-20] A page skips expired records without reporting them."""
     page = original(*given)
     return page if isinstance(page, Refusal) else replace(page, skips=())
 
 
-@defect("D79", "read_consume", "read", 6, "a_skip_covers_nothing_that_is_stored")
+@defect(
+    "D79",
+    rule="read_consume",
+    scope="read",
+    steps=6,
+    invariant="a_skip_covers_nothing_that_is_stored",
+)
 def skip_too_long(original: Paging, *given: object) -> Answer:
     """[RDG-21] A page reports one skipped offset too many, so a stored record counts as lost."""
     page = original(*given)
@@ -239,7 +277,9 @@ def skip_too_long(original: Paging, *given: object) -> Answer:
     return replace(page, skips=tuple(longer))
 
 
-@defect("D66", "read_consume", "read-holes", 8, "a_skip_is_behind_the_cursor")
+@defect(
+    "D66", rule="read_consume", scope="read-holes", steps=8, invariant="a_skip_is_behind_the_cursor"
+)
 def skip_listed_ahead(
     original: Paging,
     front: Frontend,
@@ -256,7 +296,13 @@ def skip_listed_ahead(
     return page if isinstance(ahead, Refusal) else replace(page, skips=(*page.skips, *ahead.skips))
 
 
-@defect("D138", "after_page", "read", 4, "a_page_leaves_the_frontend_as_it_was")
+@defect(
+    "D138",
+    rule="after_page",
+    scope="read",
+    steps=4,
+    invariant="a_page_leaves_the_frontend_as_it_was",
+)
 def page_moves_the_counter(
     _: object, front: Frontend, range_id: RangeId, answer: Answer
 ) -> Frontend:
@@ -266,7 +312,7 @@ def page_moves_the_counter(
     return with_counter(front, range_id, answer.cursor.offset)
 
 
-@defect("D59", "stream_history", "read", 3, "paging_a_history_ends")
+@defect("D59", rule="stream_history", scope="read", steps=3, invariant="paging_a_history_ends")
 def empty_page_loops(
     original: Callable[..., History],
     front: Frontend,
@@ -289,7 +335,9 @@ def empty_page_loops(
     return HistoryPage((), cursor) if is_empty or Records(()) in found else page
 
 
-@defect("D68", "stream_history", "read", 3, "a_history_holds_what_is_listed")
+@defect(
+    "D68", rule="stream_history", scope="read", steps=3, invariant="a_history_holds_what_is_listed"
+)
 def history_unfiltered(
     original: Callable[..., History], front: Frontend, range_id: RangeId, *given: object
 ) -> History:
@@ -305,7 +353,11 @@ def history_unfiltered(
 
 
 @defect(
-    "D150", "read_consume", "read-empty", 8, "a_page_lists_what_it_passed_and_is_no_longer_stored"
+    "D150",
+    rule="read_consume",
+    scope="read-empty",
+    steps=8,
+    invariant="a_page_lists_what_it_passed_and_is_no_longer_stored",
 )
 def empty_seal_hides_a_loss(original: Paging, front: Frontend, *given: object) -> Answer:
     """[RDG-22] If an ancestor range ends in an empty segment, expired records before it are not

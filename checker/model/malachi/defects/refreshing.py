@@ -27,7 +27,13 @@ REPLAYED = "a_refresh_replays_what_was_commanded_since_the_read"
 UNREAD = "an_unread_vnode_keeps_what_was_held"
 
 
-@defect("D04", "drop_stale_active_segments", "roll", 4, "no_sealed_head_survives_a_refresh")
+@defect(
+    "D04",
+    rule="drop_stale_active_segments",
+    scope="roll",
+    steps=4,
+    invariant="no_sealed_head_survives_a_refresh",
+)
 def stale_head_only_on_heal_node(original: Moving, front: Frontend) -> Frontend:
     """[RFR-12, RFR-30] A refresh keeps a cached active segment although it has been sealed."""
     return replace(original(front), heads=front.heads, offsets=front.offsets)
@@ -35,10 +41,10 @@ def stale_head_only_on_heal_node(original: Moving, front: Frontend) -> Frontend:
 
 @defect(
     "D152",
-    "drop_stale_active_segments",
-    "expire-remembered",
-    9,
-    "no_sealed_head_survives_a_refresh",
+    rule="drop_stale_active_segments",
+    scope="expire-remembered",
+    steps=9,
+    invariant="no_sealed_head_survives_a_refresh",
 )
 def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
     """[RFR-36] A refresh keeps an expired segment as the active one, although the view lists a
@@ -47,7 +53,7 @@ def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
     return freedoms.keep_unlisted_heads(original, front)
 
 
-@defect("D07", "drop_stale_active_segments", "age", 8, SUPERSEDED)
+@defect("D07", rule="drop_stale_active_segments", scope="age", steps=8, invariant=SUPERSEDED)
 def roll_dropped_for_any_other_head(original: Moving, front: Frontend) -> Frontend:
     """[RFR-16] A refresh drops a pending roll when the view lists an earlier active segment."""
     dropped = original(front)
@@ -58,7 +64,7 @@ def roll_dropped_for_any_other_head(original: Moving, front: Frontend) -> Fronte
     return dropped
 
 
-@defect("D23", "drop_stale_active_segments", "age", 5, SUPERSEDED)
+@defect("D23", rule="drop_stale_active_segments", scope="age", steps=5, invariant=SUPERSEDED)
 def roll_kept_forever(original: Moving, front: Frontend) -> Frontend:
     """[RFR-15] A refresh never drops a pending roll whose segment is not cached."""
     cached = {head.id for head in front.heads.values()}
@@ -67,7 +73,7 @@ def roll_kept_forever(original: Moving, front: Frontend) -> Frontend:
     return replace(dropped, rolling=dropped.rolling.update(kept))
 
 
-@defect("D24", "drop_stale_active_segments", "age", 4, SUPERSEDED)
+@defect("D24", rule="drop_stale_active_segments", scope="age", steps=4, invariant=SUPERSEDED)
 def roll_dropped_if_unseen(original: Moving, front: Frontend) -> Frontend:
     """[RFR-16] A refresh drops a pending roll whose segment is not in the view."""
     dropped = original(front)
@@ -77,13 +83,19 @@ def roll_dropped_if_unseen(original: Moving, front: Frontend) -> Frontend:
     return dropped
 
 
-@defect("D34", "replay_journal", "roll", 3, REPLAYED)
+@defect("D34", rule="replay_journal", scope="roll", steps=3, invariant=REPLAYED)
 def no_replay(_: object, front: Frontend, _commands: Iterable[Command]) -> Frontend:
     """[RFR-8] A refresh does not reapply the commands that were sent during its read."""
     return front
 
 
-@defect("D35", "replay_journal", "journal", 4, "what_the_read_can_take_survives_the_refresh")
+@defect(
+    "D35",
+    rule="replay_journal",
+    scope="journal",
+    steps=4,
+    invariant="what_the_read_can_take_survives_the_refresh",
+)
 def replay_stops(_: object, front: Frontend, commands: Iterable[Command]) -> Frontend:
     """[RFR-9] A refresh stops replaying its journal at the first refused command."""
     for command in commands:
@@ -94,7 +106,14 @@ def replay_stops(_: object, front: Frontend, commands: Iterable[Command]) -> Fro
     return front
 
 
-@defect("D36", "replay_journal", "journal", 4, "a_refresh_commands_nothing", is_told_again=True)
+@defect(
+    "D36",
+    rule="replay_journal",
+    scope="journal",
+    steps=4,
+    invariant="a_refresh_commands_nothing",
+    is_told_again=True,
+)
 def replay_writes(
     _: object, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Frontend:
@@ -104,13 +123,19 @@ def replay_writes(
     return front
 
 
-@defect("D37", "replay_journal", "journal", 4, "a_refresh_moves_no_position_back")
+@defect(
+    "D37",
+    rule="replay_journal",
+    scope="journal",
+    steps=4,
+    invariant="a_refresh_moves_no_position_back",
+)
 def replay_last_wins(original: Moving, front: Frontend, commands: Iterable[Command]) -> Frontend:
     """[RFR-10] A commit that a refresh replays overwrites a group's higher position."""
     return trial_fixes.replayed_as_it_is(original, front, commands)
 
 
-@defect("D33", "put_cache", "refresh", 2, UNREAD)
+@defect("D33", rule="put_cache", scope="refresh", steps=2, invariant=UNREAD)
 def blank_vnode_installed(
     original: Moving, front: Frontend, view: View, _unread: Iterable[VnodeId] = ()
 ) -> Frontend:
@@ -118,7 +143,7 @@ def blank_vnode_installed(
     return original(front, view, ())
 
 
-@defect("D146", "put_cache", "unread", 4, UNREAD)
+@defect("D146", rule="put_cache", scope="unread", steps=4, invariant=UNREAD)
 def unread_positions_dropped(
     original: Moving, front: Frontend, view: View, unread: Iterable[VnodeId] = ()
 ) -> Frontend:
@@ -129,7 +154,13 @@ def unread_positions_dropped(
     return original(replace(front, view=held), view, unread)
 
 
-@defect("D110", "put_cache", "journal", 3, "a_refresh_with_nothing_to_replay_holds_what_it_read")
+@defect(
+    "D110",
+    rule="put_cache",
+    scope="journal",
+    steps=3,
+    invariant="a_refresh_with_nothing_to_replay_holds_what_it_read",
+)
 def read_not_installed(
     original: Moving, front: Frontend, _view: View, unread: Iterable[VnodeId] = ()
 ) -> Frontend:
@@ -137,20 +168,20 @@ def read_not_installed(
     return original(front, front.view, unread)
 
 
-@defect("D134", "install", "roll", 3, REPLAYED)
+@defect("D134", rule="install", scope="roll", steps=3, invariant=REPLAYED)
 def journal_replayed_first(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-3] A refresh replays the journal on the old view, and then replaces that view."""
     taken, emptied = refreshing.take_journal(front)
     return original(refreshing.replay_journal(emptied, taken), *given)
 
 
-@defect("D111", "install", "journal", 3, "a_refresh_empties_the_journal")
+@defect("D111", rule="install", scope="journal", steps=3, invariant="a_refresh_empties_the_journal")
 def journal_replayed_twice(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-7] A refresh replays the journal, but does not empty it afterwards."""
     return replace(original(front, *given), journal=front.journal)
 
 
-@change("install", "refresh", UNREAD)
+@change(rule="install", scope="refresh", invariant=UNREAD)
 def blank_while_journaled(
     original: Moving, front: Frontend, read: PendingRead, *given: object
 ) -> Frontend:
@@ -159,7 +190,9 @@ def blank_while_journaled(
     return original(front, blank if front.journal else read, *given)
 
 
-@change("install", "roll", "a_refresh_moves_the_counter_only_behind_a_sealed_head")
+@change(
+    rule="install", scope="roll", invariant="a_refresh_moves_the_counter_only_behind_a_sealed_head"
+)
 def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> Frontend:
     """A refresh raises the offset counter to the end of the last sealed segment that it reads."""
     installed = original(front, view)
@@ -171,19 +204,25 @@ def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> 
     return installed
 
 
-@change("install", "renewing", "f2_leaves_a_stale_head_at_last")
+@change(rule="install", scope="renewing", invariant="f2_leaves_a_stale_head_at_last")
 def read_thrown_away(original: Moving, front: Frontend, view: View) -> Frontend:
     """A refresh keeps the old view as long as the frontend caches an active segment."""
     return refreshing.take_journal(front)[1] if front.heads else original(front, view)
 
 
-@change("install", "split-again", "a_refused_reshape_can_be_tried_again")
+@change(rule="install", scope="split-again", invariant="a_refused_reshape_can_be_tried_again")
 def read_never(_: object, front: Frontend, _view: View) -> Frontend:
     """A frontend reads the control plane, but never updates its view with the result."""
     return refreshing.take_journal(front)[1]
 
 
-@defect("D137", "still_to_install", "overlap", 4, "a_read_that_began_earlier_is_given_up")
+@defect(
+    "D137",
+    rule="still_to_install",
+    scope="overlap",
+    steps=4,
+    invariant="a_read_that_began_earlier_is_given_up",
+)
 def older_read_installed(
     _: object, begun: tuple[PendingRead, ...], place: int
 ) -> tuple[PendingRead, ...]:
@@ -192,7 +231,11 @@ def older_read_installed(
 
 
 @defect(
-    "D38", "create_topic commit_offset", "journal", 1, "the_journal_takes_what_changed_the_view"
+    "D38",
+    rule="create_topic commit_offset",
+    scope="journal",
+    steps=1,
+    invariant="the_journal_takes_what_changed_the_view",
 )
 def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) -> Commanded:
     """[RFR-6] The frontend's journal keeps a command that was refused or not replied."""
@@ -210,7 +253,13 @@ def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) 
     return replace(called, journal=(*front.journal, *sent)), reply
 
 
-@defect("D112", "commit_offset", "journal", 1, "a_command_without_an_answer_leaves_the_view")
+@defect(
+    "D112",
+    rule="commit_offset",
+    scope="journal",
+    steps=1,
+    invariant="a_command_without_an_answer_leaves_the_view",
+)
 def silence_believed(
     call: Commanding, front: Frontend, group: Group, topic: TopicName, at: Positions, tell: object
 ) -> Commanded:
@@ -222,7 +271,7 @@ def silence_believed(
     return replace(called, view=done), reply
 
 
-@defect("D29", "seed_range_state", "roll", 4, "a_recovery_only_raises")
+@defect("D29", rule="seed_range_state", scope="roll", steps=4, invariant="a_recovery_only_raises")
 def seed_sets(
     original: Moving, front: Frontend, range_id: RangeId, end: Offset, floor: Sequence
 ) -> Frontend:
@@ -230,25 +279,47 @@ def seed_sets(
     return with_counter(original(front, range_id, end, floor), range_id, end)
 
 
-@defect("D119", "seed_range_state", "recover", 4, "a_recovery_learns_where_the_range_ends")
+@defect(
+    "D119",
+    rule="seed_range_state",
+    scope="recover",
+    steps=4,
+    invariant="a_recovery_learns_where_the_range_ends",
+)
 def recovery_not_kept(_: object, front: Frontend, *_given: object) -> Frontend:
     """[RFR-29] A restarted frontend learns where a range ends, but does not store the result."""
     return front
 
 
-@defect("D05", "is_recovering", "read", 4, "a_page_with_room_has_read_to_the_known_end")
+@defect(
+    "D05",
+    rule="is_recovering",
+    scope="read",
+    steps=4,
+    invariant="a_page_with_room_has_read_to_the_known_end",
+)
 def no_seed_at_boot(_: object, _front: Frontend) -> bool:
     """[RFR-29] After reading the control plane, a frontend never asks where its ranges end."""
     return False
 
 
-@change("seed_range_state", "recovery", "a_recovery_that_learns_the_end_ends_the_wait")
+@change(
+    rule="seed_range_state",
+    scope="recovery",
+    invariant="a_recovery_that_learns_the_end_ends_the_wait",
+)
 def recover_silently(original: Moving, front: Frontend, *given: object) -> Frontend:
     """A range stays marked as unrecovered after a recovery has learned where it ends."""
     return replace(original(front, *given), unrecovered=front.unrecovered)
 
 
-@defect("D31", "seed_unrecovered_range", "roll", 4, "a_known_end_survives_a_mute_primary")
+@defect(
+    "D31",
+    rule="seed_unrecovered_range",
+    scope="roll",
+    steps=4,
+    invariant="a_known_end_survives_a_mute_primary",
+)
 def probe_failure_takes_range(
     original: Moving, front: Frontend, range_id: RangeId, floor: Sequence
 ) -> Frontend:
@@ -257,32 +328,50 @@ def probe_failure_takes_range(
     return replace(seeded, unrecovered=seeded.unrecovered | {range_id})
 
 
-@defect("D151", "seed_unrecovered_range", "roll", 5, "an_unknown_end_is_admitted")
+@defect(
+    "D151",
+    rule="seed_unrecovered_range",
+    scope="roll",
+    steps=5,
+    invariant="an_unknown_end_is_admitted",
+)
 def plan_taken_for_an_end(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-35] A frontend trusts a range's end that it only guessed from an unanswered batch."""
     seeded: Frontend = freedoms.treat_guess_as_end(original, front, *given)
     return seeded
 
 
-@change("seed_unrecovered_range", "roll", "an_unknown_end_is_admitted")
+@change(rule="seed_unrecovered_range", scope="roll", invariant="an_unknown_end_is_admitted")
 def serve_unknown_end(original: Moving, front: Frontend, *given: object) -> Frontend:
     """A frontend does not mark a range's end as unknown when the primary does not answer."""
     return replace(original(front, *given), unrecovered=front.unrecovered)
 
 
-@defect("D116", "restart", "recover", 2, "a_restart_keeps_nothing")
+@defect("D116", rule="restart", scope="recover", steps=2, invariant="a_restart_keeps_nothing")
 def counter_survives(original: Moving, front: Frontend, view: View) -> Frontend:
     """[RFR-28] A restarted frontend keeps the offset counters that it had before the restart."""
     return replace(original(front, view), offsets=front.offsets)
 
 
-@defect("D121", "apply_heal_reply", "heal", 1, "a_heal_is_answered_ok_only_if_every_command_took")
+@defect(
+    "D121",
+    rule="apply_heal_reply",
+    scope="heal",
+    steps=1,
+    invariant="a_heal_is_answered_ok_only_if_every_command_took",
+)
 def heal_always_ok(original: Commanding, front: Frontend, *given: object) -> Commanded:
     """[HEA-6] A heal is answered with ok even if one of its commands failed."""
     return original(front, *given)[0], Ok()
 
 
-@defect("D47", "apply_heal_reply", "moves", 2, "the_next_batch_goes_to_the_replicas_on_record")
+@defect(
+    "D47",
+    rule="apply_heal_reply",
+    scope="moves",
+    steps=2,
+    invariant="the_next_batch_goes_to_the_replicas_on_record",
+)
 def heal_skips_cache(original: Commanding, front: Frontend, *given: object) -> Commanded:
     """[HEA-2, HEA-29] A heal updates the frontend's view, but not its cached active segment."""
     healed, reply = original(front, *given)
@@ -290,7 +379,11 @@ def heal_skips_cache(original: Commanding, front: Frontend, *given: object) -> C
 
 
 @defect(
-    "D161", "apply_heal_reply", "repairs", 2, "a_heal_is_answered_ok_only_if_every_command_took"
+    "D161",
+    rule="apply_heal_reply",
+    scope="repairs",
+    steps=2,
+    invariant="a_heal_is_answered_ok_only_if_every_command_took",
 )
 def heal_answers_last_error(
     original: Commanding, front: Frontend, commands: Iterable[Command], tell: CommandFun
@@ -303,7 +396,13 @@ def heal_answers_last_error(
     return front, answer
 
 
-@defect("D162", "apply_heal_reply", "repairs", 1, "a_heal_sends_every_command")
+@defect(
+    "D162",
+    rule="apply_heal_reply",
+    scope="repairs",
+    steps=1,
+    invariant="a_heal_sends_every_command",
+)
 def heal_stops_at_an_error(
     original: Commanding, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Commanded:

@@ -45,7 +45,13 @@ def with_counter(front: Frontend, range_id: RangeId, counter: Offset) -> Fronten
     return replace(front, offsets=front.offsets.set(range_id, counter))
 
 
-@defect("D01", "active_roll", "split", 4, "the_head_to_fence_is_the_listed_one")
+@defect(
+    "D01",
+    rule="active_roll",
+    scope="split",
+    steps=4,
+    invariant="the_head_to_fence_is_the_listed_one",
+)
 def split_fences_cache(_: object, front: Frontend, range_id: RangeId) -> Roll | None:
     """[ROL-23] A split looks for the active segment to fence in the frontend's cache, not in its
     view.
@@ -56,15 +62,27 @@ def split_fences_cache(_: object, front: Frontend, range_id: RangeId) -> Roll | 
     return Roll(range_id, head.id, head.replica_set[0], head.start_offset)
 
 
-@defect("D02", "end_without_fence", "roll", 3, "a_sealed_length_is_what_closing_answered")
+@defect(
+    "D02",
+    rule="end_without_fence",
+    scope="roll",
+    steps=3,
+    invariant="a_sealed_length_is_what_closing_answered",
+)
 def roll_without_fence(_: object, front: Frontend, roll: Roll) -> tuple[Offset, ByteSize]:
     """[ROL-36] A pending roll is sealed at the frontend's counter, and no fence is sent."""
     head = front.heads.get(roll.range_id)
     return counter_of(front, roll.range_id), ByteSize(0) if head is None else head.bytes
 
 
-@change("record_fence", "roll", "acknowledged_records_lie_below_the_edge")
-@defect("D03", "record_fence", "roll", 4, "a_sealed_length_is_what_closing_answered")
+@change(rule="record_fence", scope="roll", invariant="acknowledged_records_lie_below_the_edge")
+@defect(
+    "D03",
+    rule="record_fence",
+    scope="roll",
+    steps=4,
+    invariant="a_sealed_length_is_what_closing_answered",
+)
 def length_from_counter(
     original: Recording, front: Frontend, roll: Roll, _end: Offset, *given: object
 ) -> Recorded:
@@ -72,7 +90,7 @@ def length_from_counter(
     return original(front, roll, counter_of(front, roll.range_id), *given)
 
 
-@change("record_fence", "race", "a_sealed_length_is_what_closing_answered")
+@change(rule="record_fence", scope="race", invariant="a_sealed_length_is_what_closing_answered")
 def length_one_more(
     original: Recording, front: Frontend, roll: Roll, end: Offset, *given: object
 ) -> Recorded:
@@ -80,7 +98,9 @@ def length_one_more(
     return original(front, roll, Offset(end + 1), *given)
 
 
-@defect("D75", "record_seal", "read", 5, "a_consumer_stands_within_the_log")
+@defect(
+    "D75", rule="record_seal", scope="read", steps=5, invariant="a_consumer_stands_within_the_log"
+)
 def sealed_below_the_reader(
     original: Recording, front: Frontend, roll: Roll, end: Offset, *given: object
 ) -> Recorded:
@@ -88,18 +108,24 @@ def sealed_below_the_reader(
     return original(front, roll, Offset(max(roll.start_offset, end - 1)), *given)
 
 
-@defect("D09", "record_fence", "roll", 4, "a_recorded_seal_sets_the_counter_to_the_edge")
+@defect(
+    "D09",
+    rule="record_fence",
+    scope="roll",
+    steps=4,
+    invariant="a_recorded_seal_sets_the_counter_to_the_edge",
+)
 def seal_keeps_max(original: Recording, front: Frontend, roll: Roll, *given: object) -> Recorded:
     """[ROL-6] A seal only raises the offset counter, instead of setting it to the sealed end."""
     recorded, reply = original(front, roll, *given)
     return with_higher_counter(front, recorded, roll.range_id), reply
 
 
-@change("record_fence", "roll", TILE, command=registers_anywhere)
+@change(rule="record_fence", scope="roll", invariant=TILE, command=registers_anywhere)
 @change(
-    "record_fence",
-    "retention",
-    "a_new_segment_begins_where_the_sealed_ones_end",
+    rule="record_fence",
+    scope="retention",
+    invariant="a_new_segment_begins_where_the_sealed_ones_end",
     command=registers_anywhere,
 )
 def seal_keeps_max_and_nobody_refuses(
@@ -109,7 +135,13 @@ def seal_keeps_max_and_nobody_refuses(
     return seal_keeps_max(original, front, roll, *given)
 
 
-@defect("D10", "forget_sealed", "roll", 5, "a_refusal_sets_the_counter_to_the_end_it_names")
+@defect(
+    "D10",
+    rule="forget_sealed",
+    scope="roll",
+    steps=5,
+    invariant="a_refusal_sets_the_counter_to_the_end_it_names",
+)
 def refusal_keeps_max(
     original: Moving, front: Frontend, range_id: RangeId, *given: object
 ) -> Frontend:
@@ -125,7 +157,13 @@ def with_higher_counter(before: Frontend, after: Frontend, range_id: RangeId) ->
     return with_counter(after, range_id, highest)
 
 
-@defect("D11", "record_fence", "roll", 6, "a_conflict_takes_the_length_on_record")
+@defect(
+    "D11",
+    rule="record_fence",
+    scope="roll",
+    steps=6,
+    invariant="a_conflict_takes_the_length_on_record",
+)
 def conflict_is_error(
     original: Recording,
     front: Frontend,
@@ -147,7 +185,13 @@ def conflict_is_error(
     return (front, conflicts[0]) if conflicts else recorded
 
 
-@defect("D13", "record_fence", "faults", 4, "a_seal_without_an_answer_changes_nothing")
+@defect(
+    "D13",
+    rule="record_fence",
+    scope="faults",
+    steps=4,
+    invariant="a_seal_without_an_answer_changes_nothing",
+)
 def seal_half_done(original: Recording, front: Frontend, roll: Roll, *given: object) -> Recorded:
     """[ROL-5] A frontend drops its cached active segment and pending roll although the seal got no
     reply.
@@ -158,7 +202,7 @@ def seal_half_done(original: Recording, front: Frontend, roll: Roll, *given: obj
     return rolling.evict_head(rolling.drop_roll(recorded, roll), roll.range_id), reply
 
 
-@defect("D14", "record_fence", "roll", 6, ANSWERED)
+@defect("D14", rule="record_fence", scope="roll", steps=6, invariant=ANSWERED)
 def answer_needs_owed_roll(
     original: Recording, front: Frontend, roll: Roll, *given: object
 ) -> Recorded:
@@ -168,7 +212,7 @@ def answer_needs_owed_roll(
     return original(front, roll, *given)
 
 
-@defect("D15", "record_fence", "age", 5, ANSWERED)
+@defect("D15", rule="record_fence", scope="age", steps=5, invariant=ANSWERED)
 def answer_needs_view(original: Recording, front: Frontend, roll: Roll, *given: object) -> Recorded:
     """[ROL-27] A fence's answer is ignored if the segment is not in the frontend's view."""
     if roll.segment_id not in metadata_of(front.view, roll.range_id.topic).segments:
@@ -176,7 +220,13 @@ def answer_needs_view(original: Recording, front: Frontend, roll: Roll, *given: 
     return original(front, roll, *given)
 
 
-@defect("D160", "record_fence", "client-gone", 21, "no_record_outlives_its_retention")
+@defect(
+    "D160",
+    rule="record_fence",
+    scope="client-gone",
+    steps=21,
+    invariant="no_record_outlives_its_retention",
+)
 def roll_of_an_expired_segment_stays(
     original: Recording, front: Frontend, roll: Roll, *given: object
 ) -> Recorded:
@@ -186,13 +236,25 @@ def roll_of_an_expired_segment_stays(
     return late_answer_seals(original, front, roll, *given)
 
 
-@defect("D16", "record_fence", "roll", 11, "an_answer_for_a_sealed_segment_only_clears")
+@defect(
+    "D16",
+    rule="record_fence",
+    scope="roll",
+    steps=11,
+    invariant="an_answer_for_a_sealed_segment_only_clears",
+)
 def late_answer_seals(_: object, *given: object) -> Recorded:
     """[ROL-26] A late answer to a fence seals a segment that the view already lists as sealed."""
     return rolling.record_seal(*given)  # type: ignore[arg-type] # as record_fence is called
 
 
-@defect("D21", "forget_sealed", "batches", 7, "a_refusal_for_another_segment_changes_nothing")
+@defect(
+    "D21",
+    rule="forget_sealed",
+    scope="batches",
+    steps=7,
+    invariant="a_refusal_for_another_segment_changes_nothing",
+)
 def refusal_unguarded(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
@@ -201,7 +263,9 @@ def refusal_unguarded(
     return with_counter(rolling.evict_head(seated, range_id), range_id, end)
 
 
-@change("forget_sealed", "race", "a_refusal_for_another_segment_changes_nothing")
+@change(
+    rule="forget_sealed", scope="race", invariant="a_refusal_for_another_segment_changes_nothing"
+)
 def stale_refusal_counts(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
@@ -212,14 +276,20 @@ def stale_refusal_counts(
     return with_counter(front, range_id, max(end, Offset(counter_of(front, range_id) + 1)))
 
 
-@change("forget_sealed", "race", "a_refusal_drops_only_what_it_names")
+@change(rule="forget_sealed", scope="race", invariant="a_refusal_drops_only_what_it_names")
 def forget_every_roll(original: Moving, front: Frontend, *given: object) -> Frontend:
     """When a segment refuses a batch, the frontend drops the pending rolls of all segments."""
     seated: Frontend = original(front, *given)
     return seated if seated is front else replace(seated, rolling=Map())
 
 
-@defect("D132", "forget_sealed", "roll", 5, "a_refusal_leaves_what_is_awaited")
+@defect(
+    "D132",
+    rule="forget_sealed",
+    scope="roll",
+    steps=5,
+    invariant="a_refusal_leaves_what_is_awaited",
+)
 def refusal_ends_the_wait(
     original: Moving, front: Frontend, range_id: RangeId, *given: object
 ) -> Frontend:
@@ -228,7 +298,9 @@ def refusal_ends_the_wait(
     return replace(seated, fencing=without(seated.fencing, range_id))
 
 
-@defect("D133", "forget_sealed", "roll", 9, "a_seal_leaves_a_recovery_due")
+@defect(
+    "D133", rule="forget_sealed", scope="roll", steps=9, invariant="a_seal_leaves_a_recovery_due"
+)
 def refusal_ends_a_recovery(
     original: Moving, front: Frontend, range_id: RangeId, *given: object
 ) -> Frontend:
@@ -237,13 +309,19 @@ def refusal_ends_a_recovery(
     return replace(seated, unrecovered=seated.unrecovered - {range_id})
 
 
-@defect("D145", "forget_sealed", "roll", 5, "a_refusal_sets_the_counter_to_the_end_it_names")
+@defect(
+    "D145",
+    rule="forget_sealed",
+    scope="roll",
+    steps=5,
+    invariant="a_refusal_sets_the_counter_to_the_end_it_names",
+)
 def refusal_not_told(_: object, front: Frontend, *_given: object) -> Frontend:
     """[PRD-34] A fenced segment's refusal of a batch reaches the client, but not the frontend."""
     return front
 
 
-@defect("D25", "request_rolls", "age", 2, "a_requested_roll_is_owed")
+@defect("D25", rule="request_rolls", scope="age", steps=2, invariant="a_requested_roll_is_owed")
 def age_roll_from_cache(original: Moving, front: Frontend, segments: Listed) -> Frontend:
     """[ROL-15] A roll by age is ignored unless the frontend caches the segment as its active
     segment.
@@ -252,7 +330,7 @@ def age_roll_from_cache(original: Moving, front: Frontend, segments: Listed) -> 
     return original(front, tuple(each for each in segments if each[0] in cached))
 
 
-@change("request_rolls", "age", "a_requested_roll_is_owed")
+@change(rule="request_rolls", scope="age", invariant="a_requested_roll_is_owed")
 def request_owes_nothing(original: Moving, front: Frontend, segments: Listed) -> Frontend:
     """A requested roll of an uncached segment only raises the next segment number."""
     listed = tuple(segments)
@@ -260,13 +338,19 @@ def request_owes_nothing(original: Moving, front: Frontend, segments: Listed) ->
     return replace(age_roll_from_cache(original, front, listed), sequences=passed)
 
 
-@defect("D26", "request_rolls", "age", 2, "the_sequence_passes_a_rolled_segment")
+@defect(
+    "D26",
+    rule="request_rolls",
+    scope="age",
+    steps=2,
+    invariant="the_sequence_passes_a_rolled_segment",
+)
 def age_roll_keeps_seq(original: Moving, front: Frontend, segments: Listed) -> Frontend:
     """[ROL-16] A roll by age does not raise the next segment number past the rolled segment."""
     return replace(original(front, segments), sequences=front.sequences)
 
 
-@defect("D27", "request_rolls", "age", 4, "an_owed_roll_is_kept")
+@defect("D27", rule="request_rolls", scope="age", steps=4, invariant="an_owed_roll_is_kept")
 def roll_replaced(original: Moving, front: Frontend, segments: Listed) -> Frontend:
     """[ROL-13] A second request replaces a pending roll, and loses the time its fence was sent."""
     listed = tuple(segments)
@@ -275,7 +359,7 @@ def roll_replaced(original: Moving, front: Frontend, segments: Listed) -> Fronte
     return original(front, listed)
 
 
-@change("request_rolls", "race", "a_step_without_a_cause_moves_no_counter")
+@change(rule="request_rolls", scope="race", invariant="a_step_without_a_cause_moves_no_counter")
 def requests_move_the_counter(original: Moving, front: Frontend, segments: Listed) -> Frontend:
     """A request for a roll sets the offset counter to the start of the segment."""
     listed = tuple(segments)
@@ -284,20 +368,20 @@ def requests_move_the_counter(original: Moving, front: Frontend, segments: Liste
     return replace(owing, offsets=owing.offsets.update(moved))
 
 
-@defect("D43", "fences_to_send", "roll", 2, "a_sent_fence_is_marked")
+@defect("D43", rule="fences_to_send", scope="roll", steps=2, invariant="a_sent_fence_is_marked")
 def fence_per_produce(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-18] A frontend does not record that it has sent a fence."""
     return front, original(front, *given)[1]
 
 
-@defect("D144", "fences_to_send", "age", 2, RESENT)
+@defect("D144", rule="fences_to_send", scope="age", steps=2, invariant=RESENT)
 def fence_needs_a_produce(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-47] A frontend sends fences only for ranges that it writes to itself."""
     unwritten = {each: roll for each, roll in front.rolling.items() if each not in front.heads}
     return send_fences_except(original, front, unwritten, *given)
 
 
-@defect("D44", "fences_to_send", "roll", 4, RESENT)
+@defect("D44", rule="fences_to_send", scope="roll", steps=4, invariant=RESENT)
 def fence_never_resent(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-17, ROL-38] A frontend never resends a fence, even if no reply comes."""
     sent = {each: roll for each, roll in front.rolling.items() if roll.fence_sent_at is not None}
@@ -313,13 +397,17 @@ def send_fences_except(
     return replace(marked, rolling=marked.rolling.update(rolls)), sent
 
 
-@change("fences_to_send", "roll", "a_fence_is_sent_at_once_and_again_only_past_the_window")
+@change(
+    rule="fences_to_send",
+    scope="roll",
+    invariant="a_fence_is_sent_at_once_and_again_only_past_the_window",
+)
 def fence_always(original: Sending, front: Frontend, now: Millis, _window: Millis) -> Fenced:
     """A frontend resends a fence at every opportunity, without waiting for the timeout."""
     return original(front, now, Millis(0))
 
 
-@change("fences_to_send", "roll", "a_step_without_a_cause_moves_no_counter")
+@change(rule="fences_to_send", scope="roll", invariant="a_step_without_a_cause_moves_no_counter")
 def fences_move_the_counter(original: Sending, front: Frontend, *given: object) -> Fenced:
     """Sending a fence resets the offset counter to the start of the fenced segment."""
     marked, rolls = original(front, *given)
@@ -327,7 +415,13 @@ def fences_move_the_counter(original: Sending, front: Frontend, *given: object) 
     return replace(marked, offsets=moved), rolls
 
 
-@defect("D45", "is_awaiting_fence", "roll", 4, "a_fence_is_awaited_only_inside_its_window")
+@defect(
+    "D45",
+    rule="is_awaiting_fence",
+    scope="roll",
+    steps=4,
+    invariant="a_fence_is_awaited_only_inside_its_window",
+)
 def wait_unbounded(
     original: Awaiting, front: Frontend, range_id: RangeId, head: SegmentId, now: Millis, _: Millis
 ) -> bool:
@@ -335,19 +429,29 @@ def wait_unbounded(
     return original(front, range_id, head, now, Millis(2**40))
 
 
-@defect("D46", "forget_fence", "faults", 3, "a_failed_fence_stays_owed_and_is_awaited_no_longer")
+@defect(
+    "D46",
+    rule="forget_fence",
+    scope="faults",
+    steps=3,
+    invariant="a_failed_fence_stays_owed_and_is_awaited_no_longer",
+)
 def failed_fence_still_awaited(_: object, front: Frontend, _roll: Roll) -> Frontend:
     """[ROL-22, ROL-46] A frontend keeps waiting for the answer to a fence that has failed."""
     return front
 
 
-@change("forget_fence", "faults", "a_failed_fence_stays_owed_and_is_awaited_no_longer")
+@change(
+    rule="forget_fence",
+    scope="faults",
+    invariant="a_failed_fence_stays_owed_and_is_awaited_no_longer",
+)
 def roll_forgotten_with_its_fence(_: object, front: Frontend, roll: Roll) -> Frontend:
     """[ROL-22] A frontend drops a pending roll when its fence fails."""
     return rolling.drop_roll(front, roll)
 
 
-@defect("D139", "is_let_go", "holding", 8, "no_batch_is_held_for_ever")
+@defect("D139", rule="is_let_go", scope="holding", steps=8, invariant="no_batch_is_held_for_ever")
 def held_for_ever(_: object, _is_waiting: bool, _is_recorded: bool) -> bool:
     """A caller holds a refused batch until the fence's answer comes, without any timeout."""
     return False

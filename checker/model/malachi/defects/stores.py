@@ -42,7 +42,7 @@ IN_PLACE = "an_acknowledged_record_stands_where_it_was_placed"
 NAMED = "no_copy_goes_that_the_control_plane_names"
 
 
-@defect("D65", "append", "read", 2, "no_offset_is_given_twice")
+@defect("D65", rule="append", scope="read", steps=2, invariant="no_offset_is_given_twice")
 def offset_given_twice(original: Storing, log: Log, records: tuple[Record, ...]) -> Stored:
     """[ROL-31] A store gives a record the same offset as the previous record."""
     longer, reply = original(log, records)
@@ -52,29 +52,29 @@ def offset_given_twice(original: Storing, log: Log, records: tuple[Record, ...])
     return replace(longer, records=(*log.records, again)), Appended(Offset(reply.last - 1))
 
 
-@change("append", "roll", NEVER_CHANGES)
+@change(rule="append", scope="roll", invariant=NEVER_CHANGES)
 def append_past_the_latch(_: object, log: Log, records: tuple[Record, ...]) -> Stored:
     """A store appends and acknowledges records although its log is fenced."""
     longer = store.append_past_latch(log, records)
     return longer, Appended(Offset(longer.end - 1))
 
 
-@change("append", "client-roll", "a_producer_is_told_where_its_records_are")
-@change("append", "roll", IN_PLACE)
+@change(rule="append", scope="client-roll", invariant="a_producer_is_told_where_its_records_are")
+@change(rule="append", scope="roll", invariant=IN_PLACE)
 def append_elsewhere(original: Storing, log: Log, records: tuple[Record, ...]) -> Stored:
     """A store acknowledges a batch with an offset that is one too high."""
     stored, reply = original(log, records)
     return stored, Appended(Offset(reply.last + 1)) if isinstance(reply, Appended) else reply
 
 
-@change("append", "recover", "no_two_acknowledged_batches_share_an_offset")
+@change(rule="append", scope="recover", invariant="no_two_acknowledged_batches_share_an_offset")
 def answer_zero(original: Storing, log: Log, records: tuple[Record, ...]) -> Stored:
     """A store acknowledges every batch with offset 0."""
     stored, reply = original(log, records)
     return stored, Appended(Offset(0)) if isinstance(reply, Appended) else reply
 
 
-@change("append", "race", IN_PLACE)
+@change(rule="append", scope="race", invariant=IN_PLACE)
 def append_repeats(original: Storing, log: Log, records: tuple[Record, ...]) -> Stored:
     """A store appends its last record again instead of the records that it received."""
     if log.records and not log.fenced:
@@ -82,7 +82,7 @@ def append_repeats(original: Storing, log: Log, records: tuple[Record, ...]) -> 
     return original(log, records)
 
 
-@change("append", "race", NEVER_CHANGES)
+@change(rule="append", scope="race", invariant=NEVER_CHANGES)
 def refusal_forgets_bytes(original: Storing, log: Log, records: tuple[Record, ...]) -> Stored:
     """A fenced store changes its recorded byte size when it refuses a batch."""
     stored, reply = original(log, records)
@@ -91,7 +91,11 @@ def refusal_forgets_bytes(original: Storing, log: Log, records: tuple[Record, ..
     return stored, reply
 
 
-@change("append_with_quorum", "failover", "no_two_acknowledged_records_share_an_offset")
+@change(
+    rule="append_with_quorum",
+    scope="failover",
+    invariant="no_two_acknowledged_records_share_an_offset",
+)
 def answer_the_base(
     original: Callable[..., Appending],
     copies: Map[Broker, Log],
@@ -104,21 +108,21 @@ def answer_the_base(
     return stored, Appended(base) if isinstance(reply, Appended) else reply
 
 
-@change("fence", "roll", "a_fence_answers_where_the_log_ends")
+@change(rule="fence", scope="roll", invariant="a_fence_answers_where_the_log_ends")
 def fence_one_short(original: Closing, log: Log) -> Closed:
     """A store replies to a fence with an end that leaves out the last record."""
     closed, end, byte_size = original(log)
     return closed, Offset(max(log.start, end - 1)), byte_size
 
 
-@change("fence", "roll", "a_fence_of_a_closed_log_answers_as_the_first")
+@change(rule="fence", scope="roll", invariant="a_fence_of_a_closed_log_answers_as_the_first")
 def fence_forgets_bytes(original: Closing, log: Log) -> Closed:
     """A store that is already fenced answers another fence with a size of 0 bytes."""
     closed, end, byte_size = original(log)
     return closed, end, ByteSize(0) if log.fenced else byte_size
 
 
-@change("probe", "failover", "a_probe_fences_nothing")
+@change(rule="probe", scope="failover", invariant="a_probe_fences_nothing")
 def probe_that_fences(_: object, log: Log | None) -> Closed | None:
     """A coordinator fences an active segment when it should only ask whether the active segment is
     fenced.
@@ -126,19 +130,21 @@ def probe_that_fences(_: object, log: Log | None) -> Closed | None:
     return None if log is None else store.fence(log)
 
 
-@change("cut", "failover", "a_cut_copy_ends_at_the_edge")
+@change(rule="cut", scope="failover", invariant="a_cut_copy_ends_at_the_edge")
 def cut_and_leave_open(original: Callable[[Log, Offset], Log], log: Log, edge: Offset) -> Log:
     """A copy of a segment is left unfenced after it is truncated to the sealed end."""
     return replace(original(log, edge), latch=None)
 
 
-@defect("D90", "come_back", "failover", 5, NEVER_CHANGES)
+@defect("D90", rule="come_back", scope="failover", steps=5, invariant=NEVER_CHANGES)
 def latch_lost_at_restart(_: object, log: Log) -> Log:
     """[ROL-34] A restarted broker keeps its records, but forgets that its log is fenced."""
     return replace(log, latch=None)
 
 
-@defect("D95", "serve", "served", 8, "a_delivered_record_lies_below_the_edge")
+@defect(
+    "D95", rule="serve", scope="served", steps=8, invariant="a_delivered_record_lies_below_the_edge"
+)
 def minority_is_served(
     original: Callable[..., ReadReply],
     held: Map[Broker, Log],
@@ -149,7 +155,9 @@ def minority_is_served(
     return original(held, replica_set[: len(replica_set) // 2], *given)
 
 
-@defect("D135", "may_fence", "doubts", 2, "a_failover_fences_no_minority")
+@defect(
+    "D135", rule="may_fence", scope="doubts", steps=2, invariant="a_failover_fences_no_minority"
+)
 def minority_fenced(*_: object) -> bool:
     """[HEA-25] A failover sends its fences even if it cannot reach a majority of the replicas."""
     return True
@@ -182,7 +190,7 @@ def failover_commands(
     return tuple(plan)
 
 
-@defect("D91", "failover_plan", "failover", 5, ANSWERED)
+@defect("D91", rule="failover_plan", scope="failover", steps=5, invariant=ANSWERED)
 def seal_below_a_majority(
     _: object, metadata: Metadata, _live: object, answers: Answers, now: Millis, failed: Failed
 ) -> Plan:
@@ -200,7 +208,12 @@ def candidates_with_failed_copies(
 
 
 @defect(
-    "D92", "failover_plan", "doubts", 5, ANSWERED, failover_candidates=candidates_with_failed_copies
+    "D92",
+    rule="failover_plan",
+    scope="doubts",
+    steps=5,
+    invariant=ANSWERED,
+    failover_candidates=candidates_with_failed_copies,
 )
 def failed_copy_counts(
     _: object, metadata: Metadata, _live: object, answers: Answers, now: Millis, _failed: object
@@ -209,7 +222,13 @@ def failed_copy_counts(
     return failover_commands(metadata, answers, now, (), fewest=2)
 
 
-@defect("D93", "failover_plan", "doubts", 6, "a_failover_seals_at_the_highest_end")
+@defect(
+    "D93",
+    rule="failover_plan",
+    scope="doubts",
+    steps=6,
+    invariant="a_failover_seals_at_the_highest_end",
+)
 def seal_at_the_lowest_end(
     original: Planning,
     metadata: Metadata,
@@ -224,13 +243,19 @@ def seal_at_the_lowest_end(
     return failover_commands(metadata, answers, now, failed, fewest=2, pick=min)
 
 
-@defect("D99", "failover_plan", "failover", 6, "a_failover_puts_the_holder_first")
+@defect(
+    "D99",
+    rule="failover_plan",
+    scope="failover",
+    steps=6,
+    invariant="a_failover_puts_the_holder_first",
+)
 def dead_primary_stays_first(original: Planning, *given: object) -> Plan:
     """[HEA-11] A failover seals a segment, but keeps the dead broker as its primary."""
     return tuple(command for command in original(*given) if isinstance(command, SealSegment))
 
 
-@change("failover_plan", "doubts", AT_THE_HEAD)
+@change(rule="failover_plan", scope="doubts", invariant=AT_THE_HEAD)
 def last_one_first(original: Planning, *given: object) -> Plan:
     """A failover records the new list of replicas in reverse order."""
     return tuple(
@@ -241,7 +266,11 @@ def last_one_first(original: Planning, *given: object) -> Plan:
     )
 
 
-@change("orphaned_fence_plan", "failover", "an_orphaned_fence_is_sealed_where_it_ends")
+@change(
+    rule="orphaned_fence_plan",
+    scope="failover",
+    invariant="an_orphaned_fence_is_sealed_where_it_ends",
+)
 def orphan_sealed_too_high(original: Planning, *given: object) -> Plan:
     """A coordinator seals an active segment that was left fenced one offset past its real end."""
     return tuple(
@@ -250,19 +279,25 @@ def orphan_sealed_too_high(original: Planning, *given: object) -> Plan:
     )
 
 
-@defect("D08", "may_clear_old_copy", "healing", 11, NAMED)
+@defect("D08", rule="may_clear_old_copy", scope="healing", steps=11, invariant=NAMED)
 def heal_reply_discarded(*_: object) -> bool:
     """[HEA-7] A heal deletes the old copy although the command with the new replicas was lost."""
     return True
 
 
-@defect("D97", "may_name", "healing", 8, "a_new_replica_is_named_only_once_it_is_copied")
+@defect(
+    "D97",
+    rule="may_name",
+    scope="healing",
+    steps=8,
+    invariant="a_new_replica_is_named_only_once_it_is_copied",
+)
 def healed_before_copied(*_: object) -> bool:
     """[HEA-17] A heal records a new replica before that replica has copied the segment."""
     return True
 
 
-@defect("D136", "healed_set", "healing", 10, AT_THE_HEAD)
+@defect("D136", rule="healed_set", scope="healing", steps=10, invariant=AT_THE_HEAD)
 def short_copy_leads(_: object, healed: Healing) -> tuple[Broker, ...]:
     """A heal keeps the order of the replicas, so an incomplete copy may become the primary."""
     return in_set_order(healed)
@@ -270,10 +305,10 @@ def short_copy_leads(_: object, healed: Healing) -> tuple[Broker, ...]:
 
 @defect(
     "D94",
-    "retention_expired",
-    "retention",
-    4,
-    "only_sealed_segments_are_removed",
+    rule="retention_expired",
+    scope="retention",
+    steps=4,
+    invariant="only_sealed_segments_are_removed",
     command=head_removed,
 )
 def active_segment_expires(_: object, metadata: Metadata, *_given: object) -> tuple[SegmentId, ...]:
@@ -281,19 +316,27 @@ def active_segment_expires(_: object, metadata: Metadata, *_given: object) -> tu
     return tuple(sorted(metadata.segments))
 
 
-@defect("D98", "may_remove_copies", "retention", 7, NAMED)
+@defect("D98", rule="may_remove_copies", scope="retention", steps=7, invariant=NAMED)
 def copies_before_listing(*_: object) -> bool:
     """[HEA-23] An expired segment's copies are deleted while the control plane still lists it."""
     return True
 
 
-@defect("D118", "may_expire", "expire-remembered", 7, "an_expired_id_is_not_given_again")
+@defect(
+    "D118",
+    rule="may_expire",
+    scope="expire-remembered",
+    steps=7,
+    invariant="an_expired_id_is_not_given_again",
+)
 def newest_expires(*_: object) -> bool:
     """[HEA-20] Retention removes a range's last segment, so the range's end is forgotten."""
     return True
 
 
-@change("retention_expired", "client-limits", "no_record_expires_before_its_time")
+@change(
+    rule="retention_expired", scope="client-limits", invariant="no_record_expires_before_its_time"
+)
 def retention_runs_ahead(
     original: Callable[..., tuple[SegmentId, ...]], metadata: Metadata, policy: object, now: Millis
 ) -> tuple[SegmentId, ...]:
@@ -301,7 +344,11 @@ def retention_runs_ahead(
     return original(metadata, policy, now + 3)
 
 
-@change("failover_candidates", "client-even", "no_segment_is_closed_without_a_cause")
+@change(
+    rule="failover_candidates",
+    scope="client-even",
+    invariant="no_segment_is_closed_without_a_cause",
+)
 def dead_follower_fails_over(
     original: Callable[..., Asked], metadata: Metadata, live: Collection[Broker], failed: Failed
 ) -> Asked:

@@ -59,7 +59,15 @@ def broker_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             variables = (slot.partition(".")[0], slot, broker)
             bounce, name = _Bounce(rules, slot), f"{slot} finds {broker} down"
             missed: Conditions = {slot: partial(_is_sent_to, broker), broker: is_down}
-            yield step(name, "bounce", variables, variables[:2], bounce, missed, makes=["give_up"])
+            yield step(
+                name,
+                rule_name="bounce",
+                reads=variables,
+                writes=variables[:2],
+                rule=bounce,
+                conditions=missed,
+                makes=["give_up"],
+            )
     for name in settings.frontends if settings.has_brokers else ():
         for seq in range(settings.segments):
             for broker in settings.brokers:
@@ -95,19 +103,31 @@ def _stop_steps(settings: ScopeSettings, rules: Rules, broker: Broker) -> Iterat
         return [done(label, (True, *blank), calls)] if rules.may_return_blank else ()
 
     variables = (broker, *(copy_name(broker, seq) for seq in range(settings.segments)))
-    yield fault(f"{broker} stops", "stop", variables[:1], variables[:1], stop, {broker: is_up})
+    yield fault(
+        f"{broker} stops",
+        rule_name="stop",
+        reads=variables[:1],
+        writes=variables[:1],
+        rule=stop,
+        conditions={broker: is_up},
+    )
     yield step(
-        f"{broker} comes back", "come back", variables, variables, come_back, {broker: is_down}
+        f"{broker} comes back",
+        rule_name="come back",
+        reads=variables,
+        writes=variables,
+        rule=come_back,
+        conditions={broker: is_down},
     )
     if settings.may(FaultKind.DISK):
         name = f"{broker} comes back blank"
         yield fault(
             name,
-            "lose disk",
-            variables,
-            variables,
-            lose_disk,
-            {broker: is_down},
+            rule_name="lose disk",
+            reads=variables,
+            writes=variables,
+            rule=lose_disk,
+            conditions={broker: is_down},
             makes=["store_drop"],
         )
 
@@ -140,11 +160,25 @@ class _BrokerAppend:
             f"{slot} reaches {self.place}",
             {slot: self.is_sent_here},
         )
-        yield step(name, "append", reads, writes, self.deliver_to_all, sent, makes=APPEND)
+        yield step(
+            name,
+            rule_name="append",
+            reads=reads,
+            writes=writes,
+            rule=self.deliver_to_all,
+            conditions=sent,
+            makes=APPEND,
+        )
         if self.settings.may(FaultKind.MISS):
             label = f"{name} short"
             yield fault(
-                label, "append short", reads, writes, self.deliver_to_some, sent, makes=APPEND
+                label,
+                rule_name="append short",
+                reads=reads,
+                writes=writes,
+                rule=self.deliver_to_some,
+                conditions=sent,
+                makes=APPEND,
             )
 
     def is_sent_here(self, slot: Hashable) -> bool:
@@ -246,12 +280,24 @@ class _BrokerFence:
         slot, copy = f"{self.name}/s{self.seq}", copy_name(self.broker, self.seq)
         reads, up = (slot, copy, self.broker), {slot: self.is_for_broker, self.broker: is_up}
         yield step(
-            f"{slot} closes {copy}", "close", reads, reads[:2], self.deliver_fence, up, makes=FENCE
+            f"{slot} closes {copy}",
+            rule_name="close",
+            reads=reads,
+            writes=reads[:2],
+            rule=self.deliver_fence,
+            conditions=up,
+            makes=FENCE,
         )
         name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
         reads = (self.name, slot, self.broker)
         yield step(
-            name, "fail fence", reads, reads[:2], self.fail_fence, down, makes=["forget_fence"]
+            name,
+            rule_name="fail fence",
+            reads=reads,
+            writes=reads[:2],
+            rule=self.fail_fence,
+            conditions=down,
+            makes=["forget_fence"],
         )
 
     def is_for_broker(self, fence: Fence | None) -> bool:
@@ -279,7 +325,15 @@ def read_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         reads = (settings.frontends[0], "consumer", *copies, *settings.brokers)
         read, left = _Consume(settings, rules, segment_of(seq)), {"consumer": _has_pages_left}
         title = f"the consumer reads s{seq}"
-        yield step(title, "consume", reads, reads[1:2], read, left, makes=["read_consume"])
+        yield step(
+            title,
+            rule_name="consume",
+            reads=reads,
+            writes=reads[1:2],
+            rule=read,
+            conditions=left,
+            makes=["read_consume"],
+        )
 
 
 def _has_pages_left(consumer: Reader) -> bool:

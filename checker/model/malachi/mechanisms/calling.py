@@ -97,11 +97,25 @@ def call_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         variables, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
         title = f"o.{number} is done"
         due = {variables[0]: is_not_made}
-        yield step(title, "operate", variables, variables, operate, due, makes=OTHERS)
+        yield step(
+            title,
+            rule_name="operate",
+            reads=variables,
+            writes=variables,
+            rule=operate,
+            conditions=due,
+            makes=OTHERS,
+        )
     if settings.may(FaultKind.LATENESS):
         variables, late = ("late", "control"), {"late": is_not_none}
         yield step(
-            "a command lands late", "land", variables, variables, _Land(rules), late, makes=OTHERS
+            "a command lands late",
+            rule_name="land",
+            reads=variables,
+            writes=variables,
+            rule=_Land(rules),
+            conditions=late,
+            makes=OTHERS,
         )
 
 
@@ -134,30 +148,50 @@ class _CallSteps:
             rule_name = "sweep" if isinstance(self.order, Sweep) else "member"
             yield step(
                 f"{slot} is called",
-                rule_name,
-                told[:2],
-                told[:2],
-                self.call_locally,
-                due,
+                rule_name=rule_name,
+                reads=told[:2],
+                writes=told[:2],
+                rule=self.call_locally,
+                conditions=due,
                 makes=[call],
             )
             return
         rule_name = "open" if isinstance(self.order, Open) else "command"
         reads = (*told, *((f"{name}.reads",) if name in self.settings.readers else ()))
         yield step(
-            f"{slot} is called", rule_name, reads, reads, self.call_answered, due, makes=[call]
+            f"{slot} is called",
+            rule_name=rule_name,
+            reads=reads,
+            writes=reads,
+            rule=self.call_answered,
+            conditions=due,
+            makes=[call],
         )
         if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
             unheard = f"{rule_name} unheard"
             makes = unanswered_names(call)
             yield fault(
-                f"{slot} is unheard", unheard, told, told, self.call_unanswered, due, makes=makes
+                f"{slot} is unheard",
+                rule_name=unheard,
+                reads=told,
+                writes=told,
+                rule=self.call_unanswered,
+                conditions=due,
+                makes=makes,
             )
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
             title = f"{slot} is late"
             kind = f"{rule_name} late"
-            yield fault(title, kind, late, late, self.call_late, free, makes=unanswered_names(call))
+            yield fault(
+                title,
+                rule_name=kind,
+                reads=late,
+                writes=late,
+                rule=self.call_late,
+                conditions=free,
+                makes=unanswered_names(call),
+            )
 
     def call_answered(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Make the call; its commands reach the control plane and are answered."""
@@ -272,18 +306,42 @@ def overlapping_refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator
         reads, refresh = f"{name}.reads", _ConcurrentRefresh(rules, name)
         free, seen = {reads: settings.may_begin_read}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
-        yield step(f"{name} begins to read", "read", seen, (reads,), refresh.begin_read, free)
+        yield step(
+            f"{name} begins to read",
+            rule_name="read",
+            reads=seen,
+            writes=(reads,),
+            rule=refresh.begin_read,
+            conditions=free,
+        )
         makes = with_unanswered("refresh")
-        yield step(f"{name} refreshes", "install", told, told, refresh.install, makes=makes)
+        yield step(
+            f"{name} refreshes",
+            rule_name="install",
+            reads=told,
+            writes=told,
+            rule=refresh.install,
+            makes=makes,
+        )
         if settings.may(FaultKind.UNREAD):
             yield fault(
-                f"{name} reads a part", "read part", seen, (reads,), refresh.read_part, free
+                f"{name} reads a part",
+                rule_name="read part",
+                reads=seen,
+                writes=(reads,),
+                rule=refresh.read_part,
+                conditions=free,
             )
         if settings.may(FaultKind.RESTART):
             both = (name, reads)
             known = (name, *seen)
             yield fault(
-                f"{name} restarts", "restart", known, both, refresh.restart, makes=["restart"]
+                f"{name} restarts",
+                rule_name="restart",
+                reads=known,
+                writes=both,
+                rule=refresh.restart,
+                makes=["restart"],
             )
 
 

@@ -65,26 +65,80 @@ def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
     for budget in settings.budgets:
         ask = partial(reader.request_page, Count(budget))
-        yield step(f"c1 reads {budget}", "page", asks, served, ask, idle, makes=["read_consume"])
-    yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.receive_page, busy)
-    yield step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh, makes=REFRESH + RECOVER)
+        yield step(
+            f"c1 reads {budget}",
+            rule_name="page",
+            reads=asks,
+            writes=served,
+            rule=ask,
+            conditions=idle,
+            makes=["read_consume"],
+        )
+    yield step(
+        "c1 takes its page",
+        rule_name="take",
+        reads=("c1",),
+        writes=("c1",),
+        rule=reader.receive_page,
+        conditions=busy,
+    )
+    yield step(
+        "f1 refreshes",
+        rule_name="refresh",
+        reads=stored,
+        writes=("f1",),
+        rule=reader.refresh,
+        makes=REFRESH + RECOVER,
+    )
     if settings.future.shapes or settings.future.own:
         yield step(
-            "c1 moves", "move", ("f1", "c1"), ("c1",), reader.move_to_child, idle, makes=RESUME
+            "c1 moves",
+            rule_name="move",
+            reads=("f1", "c1"),
+            writes=("c1",),
+            rule=reader.move_to_child,
+            conditions=idle,
+            makes=RESUME,
         )
     if not settings.is_recovered_at_once:
-        yield step("f1 recovers", "recover", stored, ("f1",), reader.recover, makes=RECOVER)
+        yield step(
+            "f1 recovers",
+            rule_name="recover",
+            reads=stored,
+            writes=("f1",),
+            rule=reader.recover,
+            makes=RECOVER,
+        )
     if troubles.restarts:
         variables = ("f1", "troubles")
         makes = ("restart", *RECOVER, *(["seed_unrecovered_range"] if troubles.mutes else []))
         yield step(
-            "f1 restarts", "reboot", (*stored, "troubles"), variables, reader.restart, makes=makes
+            "f1 restarts",
+            rule_name="reboot",
+            reads=(*stored, "troubles"),
+            writes=variables,
+            rule=reader.restart,
+            makes=makes,
         )
     if troubles.commits:
-        yield step("c1 commits", "commit", told, told, reader.commit, idle, makes=["commit_offset"])
+        yield step(
+            "c1 commits",
+            rule_name="commit",
+            reads=told,
+            writes=told,
+            rule=reader.commit,
+            conditions=idle,
+            makes=["commit_offset"],
+        )
     if troubles.crashes:
         yield step(
-            "c1 resumes", "resume", told, ("c1", "troubles"), reader.resume, idle, makes=RESUME
+            "c1 resumes",
+            rule_name="resume",
+            reads=told,
+            writes=("c1", "troubles"),
+            rule=reader.resume,
+            conditions=idle,
+            makes=RESUME,
         )
 
 

@@ -161,13 +161,27 @@ class _DutySteps:
         )
         send = _CommandSender(self.rules, self.settings.coordinator, decide, finish)
         makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
-        yield step(name, rule_name, variables, variables, send.send_answered, busy, makes=makes)
+        yield step(
+            name,
+            rule_name=rule_name,
+            reads=variables,
+            writes=variables,
+            rule=send.send_answered,
+            conditions=busy,
+            makes=makes,
+        )
         if self.settings.may(FaultKind.UNHEARD):
             unheard = f"{rule_name} unheard"
             title = f"{self.place}: {unheard}"
             rule = send.send_unanswered
             yield fault(
-                title, unheard, variables, variables, rule, busy, makes=unanswered_names(*makes)
+                title,
+                rule_name=unheard,
+                reads=variables,
+                writes=variables,
+                rule=rule,
+                conditions=busy,
+                makes=unanswered_names(*makes),
             )
 
 
@@ -231,38 +245,86 @@ class _FailoverDuty(_DutySteps):
         reads, busy = (*own, "control", *brokers), self.when_busy(FailingOver)
         yield step(
             f"{place} is to fail over",
-            "find dead",
-            reads,
-            own,
-            self.begin_if_dead,
-            IDLE,
+            rule_name="find dead",
+            reads=reads,
+            writes=own,
+            rule=self.begin_if_dead,
+            conditions=IDLE,
             makes=BEGIN,
         )
         if self.rules.is_shut is not ignore_fenced_followers:
             seen = (*reads, *self.copy_variables.values())
             yield step(
-                f"{place} is shut", "find shut", seen, own, self.begin_if_fenced, IDLE, makes=BEGIN
+                f"{place} is shut",
+                rule_name="find shut",
+                reads=seen,
+                writes=own,
+                rule=self.begin_if_fenced,
+                conditions=IDLE,
+                makes=BEGIN,
             )
         if self.settings.may(FaultKind.SUSPICION):
             suspected = self.begin_on_suspicion
-            yield fault(f"{place}: suspect", "suspect", reads, own, suspected, IDLE, makes=BEGIN)
+            yield fault(
+                f"{place}: suspect",
+                rule_name="suspect",
+                reads=reads,
+                writes=own,
+                rule=suspected,
+                conditions=IDLE,
+                makes=BEGIN,
+            )
         if self.settings.may(FaultKind.REPORT):
             reported = self.begin_on_failed_copy
-            yield fault(f"{place}: report", "report", reads, own, reported, IDLE, makes=BEGIN)
+            yield fault(
+                f"{place}: report",
+                rule_name="report",
+                reads=reads,
+                writes=own,
+                rule=reported,
+                conditions=IDLE,
+                makes=BEGIN,
+            )
         for broker, copy in self.copy_variables.items():
             variables, up = ("coordinator", copy), {**busy, broker: is_up}
             ask, unheard = partial(self.fence, broker), partial(self.fence_unheard, broker)
             yield step(
-                f"{copy} is fenced", "ask", (*variables, broker), variables, ask, up, makes=FENCE
+                f"{copy} is fenced",
+                rule_name="ask",
+                reads=(*variables, broker),
+                writes=variables,
+                rule=ask,
+                conditions=up,
+                makes=FENCE,
             )
             if self.settings.may(FaultKind.BREAK):
                 name = f"{copy} is fenced unheard"
                 yield fault(
-                    name, "ask unheard", (*variables, broker), (copy,), unheard, up, makes=FENCE
+                    name,
+                    rule_name="ask unheard",
+                    reads=(*variables, broker),
+                    writes=(copy,),
+                    rule=unheard,
+                    conditions=up,
+                    makes=FENCE,
                 )
-        yield step(f"{place} is given up", "give up", (*own, *brokers), own[:1], self.give_up, busy)
+        yield step(
+            f"{place} is given up",
+            rule_name="give up",
+            reads=(*own, *brokers),
+            writes=own[:1],
+            rule=self.give_up,
+            conditions=busy,
+        )
         if self.settings.may(FaultKind.BREAK):
-            yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.abandon, busy)
+            yield fault(
+                f"{place} breaks off",
+                rule_name="break off",
+                reads=own[:1],
+                writes=own[:1],
+                rule=self.abandon,
+                conditions=busy,
+            )
         yield from self.sending_steps("decide", FailingOver, self.plan_commands)
 
     def begin_failover(
@@ -364,7 +426,15 @@ class _Replacement(_DutySteps):
         reads = (*self.own_variables, "control")
         title = f"{self.place} is moved"
         makes = REFRESH + HEAL
-        yield fault(title, "replace", reads, reads[1:], self.change_replicas, IDLE, makes=makes)
+        yield fault(
+            title,
+            rule_name="replace",
+            reads=reads,
+            writes=reads[1:],
+            rule=self.change_replicas,
+            conditions=IDLE,
+            makes=makes,
+        )
 
     def change_replicas(self, _: None, front: Frontend, view: View) -> Outcomes:
         """Return one outcome for each other replica set that an active segment may be given."""
@@ -399,10 +469,25 @@ class _OrphanedFence(_DutySteps):
         own, copies = self.own_variables, tuple(self.copy_variables.values())
         reads, writes = (*own, "control", *self.settings.brokers, *copies), (*own, *copies)
         makes = (*REFRESH, "store_probe")
-        yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE, makes=makes)
+        yield step(
+            f"{self.place} is probed",
+            rule_name="probe",
+            reads=reads,
+            writes=writes,
+            rule=self.probe,
+            conditions=IDLE,
+            makes=makes,
+        )
         yield from self.sending_steps("adopt", Probed, self.seal_commands)
         busy = self.when_busy(Probed)
-        yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.end_job, busy)
+        yield step(
+            f"{self.place} is no orphan",
+            rule_name="leave",
+            reads=own,
+            writes=own[:1],
+            rule=self.end_job,
+            conditions=busy,
+        )
 
     def probe(self, _: None, front: Frontend, view: View, *variables: Hashable) -> Outcomes:
         """[HEA-14, HEA-16] Begin to seal an active segment if a probe finds its primary fenced."""
@@ -444,7 +529,15 @@ class _Overrun(_DutySteps):
         for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, self.settings.coordinator, broker, "control")
             cut, up = partial(self.truncate, broker), {**IDLE, str(broker): is_up}
-            yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up, makes=["store_cut"])
+            yield step(
+                f"{copy} is cut",
+                rule_name="cut",
+                reads=reads,
+                writes=(copy,),
+                rule=cut,
+                conditions=up,
+                makes=["store_cut"],
+            )
 
     def truncate(
         self, broker: Broker, _: None, copy: Copy, front: Frontend, _is_up: bool, view: View
@@ -483,7 +576,14 @@ class _Removal(_DutySteps):
             ("coordinator", broker),
             {**self.removal_condition(broker), broker: is_down},
         )
-        return step(name, "leave copy", variables, variables[:1], partial(self.skip, broker), down)
+        return step(
+            name,
+            rule_name="leave copy",
+            reads=variables,
+            writes=variables[:1],
+            rule=partial(self.skip, broker),
+            conditions=down,
+        )
 
     def skip(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
         """Skip a broker that is down, leaving its copy in place."""
@@ -517,19 +617,48 @@ class _SelfHealing(_Removal):
         place, own, brokers = self.place, self.own_variables, self.settings.brokers
         seen = (*own, "control", *brokers)
         yield step(
-            f"{place} is short", "find short", seen, own, self.begin_heal, IDLE, makes=REFRESH
+            f"{place} is short",
+            rule_name="find short",
+            reads=seen,
+            writes=own,
+            rule=self.begin_heal,
+            conditions=IDLE,
+            makes=REFRESH,
         )
         writes, busy = ("coordinator", *self.copy_variables.values()), self.when_busy(Healing)
         reads = (*writes, *brokers)
         copying = self.copy_to_spare
-        yield step(f"{place} is copied", "copy", reads, writes, copying, busy, makes=["store_copy"])
-        yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.give_up, busy)
+        yield step(
+            f"{place} is copied",
+            rule_name="copy",
+            reads=reads,
+            writes=writes,
+            rule=copying,
+            conditions=busy,
+            makes=["store_copy"],
+        )
+        yield step(
+            f"{place} cannot be copied",
+            rule_name="leave short",
+            reads=reads,
+            writes=own[:1],
+            rule=self.give_up,
+            conditions=busy,
+        )
         yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
         for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control", *self.settings.batch_variables)
             up = {**self.removal_condition(broker), broker: is_up}
             clear = partial(self.delete_old_copy, broker)
-            yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
+            yield step(
+                f"{copy} is scrubbed",
+                rule_name="scrub",
+                reads=reads,
+                writes=reads[:2],
+                rule=clear,
+                conditions=up,
+                makes=DROP,
+            )
             yield self.skip_step(broker, f"{copy} is not there")
 
     def begin_heal(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
@@ -610,22 +739,36 @@ class _Retention(_Removal):
         listed, busy = (*own, "control", "expired"), self.when_busy(Expiring)
         yield step(
             f"{place} expires",
-            "expire",
-            (*listed[:3], *slots),
-            own,
-            self.begin_expiry,
-            IDLE,
+            rule_name="expire",
+            reads=(*listed[:3], *slots),
+            writes=own,
+            rule=self.begin_expiry,
+            conditions=IDLE,
             makes=REFRESH,
         )
         title = f"{place} is delisted"
         read = (*listed, *slots)
-        yield step(title, "delist", read, listed, self.delist, busy, makes=["delete_segment"])
+        yield step(
+            title,
+            rule_name="delist",
+            reads=read,
+            writes=listed,
+            rule=self.delist,
+            conditions=busy,
+            makes=["delete_segment"],
+        )
         for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control")
             up = {**self.removal_condition(broker), broker: is_up}
             remove = partial(self.remove_copy, broker)
             yield step(
-                f"{copy} is removed", "remove copy", reads, reads[:2], remove, up, makes=DROP
+                f"{copy} is removed",
+                rule_name="remove copy",
+                reads=reads,
+                writes=reads[:2],
+                rule=remove,
+                conditions=up,
+                makes=DROP,
             )
             yield self.skip_step(broker, f"{copy} stays")
 

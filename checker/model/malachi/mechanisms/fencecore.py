@@ -91,9 +91,9 @@ def _frontend_limits(size: FenceCoreSize) -> Iterator[Limit]:
     """Yield the `Limit`s that detect when a frontend reaches the bound on batches or segments."""
     for f in range(size.frontends):
         cached, sent, view, offset = f"cached f{f}", f"sent f{f}", f"view f{f}", f"next f{f}"
-        yield Limit("batches", (cached, sent), partial(hits_batch_bound, size.batches))
+        yield Limit("batches", reads=(cached, sent), is_hit=partial(hits_batch_bound, size.batches))
         is_full = partial(hits_segment_bound, (size.batches, size.segments))
-        yield Limit("segments", (cached, sent, view, offset, "cp"), is_full)
+        yield Limit("segments", reads=(cached, sent, view, offset, "cp"), is_hit=is_full)
 
 
 def _symmetries(size: FenceCoreSize) -> Iterator[Symmetry]:
@@ -225,25 +225,32 @@ def _invariants(size: FenceCoreSize) -> Iterator[Law]:
     for s in range(size.segments):
         yield Law(
             f"ack_below_end s{s}",
-            "AckBelowEnd",
-            f"An acknowledged record of s{s} lies below the end at which s{s} is sealed.",
-            ("cp", f"acked s{s}"),
-            partial(_acks_lie_below_end_if_sealed, s),
-            lambda cp, acked, s=s: _is_sealed(s, cp) and bool(acked),
+            clause="AckBelowEnd",
+            sentence=f"An acknowledged record of s{s} lies below the end at which s{s} is sealed.",
+            reads=("cp", f"acked s{s}"),
+            holds=partial(_acks_lie_below_end_if_sealed, s),
+            speaks=lambda cp, acked, s=s: _is_sealed(s, cp) and bool(acked),
         )
         yield Law(
             f"sealed_length s{s}",
-            "SealedLen",
-            f"s{s} is sealed only when its store is fenced, and as long as its store is.",
-            ("cp", f"store s{s}"),
-            partial(_seal_matches_store, s),
-            lambda cp, _, s=s: _is_sealed(s, cp),
+            clause="SealedLen",
+            sentence=f"s{s} is sealed only when its store is fenced, and as long as its store is.",
+            reads=("cp", f"store s{s}"),
+            holds=partial(_seal_matches_store, s),
+            speaks=lambda cp, _, s=s: _is_sealed(s, cp),
         )
     sentence = "Each segment begins where the one before ends."
-    yield Law("tile", "Tile", sentence, ("cp",), _is_contiguous, bool)
+    yield Law(
+        "tile", clause="Tile", sentence=sentence, reads=("cp",), holds=_is_contiguous, speaks=bool
+    )
     one_active = "At most one segment is active."
     yield Law(
-        "one_active", "OneActive", one_active, ("cp",), _at_most_one_active, lambda cp: len(cp) > 1
+        "one_active",
+        clause="OneActive",
+        sentence=one_active,
+        reads=("cp",),
+        holds=_at_most_one_active,
+        speaks=lambda cp: len(cp) > 1,
     )
 
 

@@ -36,25 +36,25 @@ def scope_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
 def _frontend_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
     for name in settings.frontends:
         slots = tuple(slot for slot in settings.batch_variables if slot.startswith(f"{name}."))
-        yield Limit("batches", slots, all_are_started)
+        yield Limit("batches", reads=slots, is_hit=all_are_started)
     yield from (Limit("segments", *each) for each in segment_bound_tests(settings, rules))
     refreshes = () if settings.has_brokers else settings.refreshes  # else they refresh with a pass
     for name, reads in zip(settings.frontends, refreshes, strict=False):
-        yield Limit("refreshes", (f"{name}.read",) if reads else (), no_read_is_left)
+        yield Limit("refreshes", reads=(f"{name}.read",) if reads else (), is_hit=no_read_is_left)
     for name, _ in settings.reshapers:
-        yield Limit("reshapes", (f"{name}.work",), no_try_is_left)
+        yield Limit("reshapes", reads=(f"{name}.work",), is_hit=no_try_is_left)
     for name in () if settings.is_reshaped else settings.frontends:
         for seq in range(settings.segments):
             predicate = resend_predicate(rules, segment_of(seq))
-            yield Limit("fences", (name, f"{name}/s{seq}"), predicate)
+            yield Limit("fences", reads=(name, f"{name}/s{seq}"), is_hit=predicate)
     if settings.faults:
-        yield Limit("faults", ("faults",), nothing_is_left)
+        yield Limit("faults", reads=("faults",), is_hit=nothing_is_left)
     for name in sorted(settings.restarts):
-        yield Limit("memory", (f"{name}.restarts",), nothing_is_left)
+        yield Limit("memory", reads=(f"{name}.restarts",), is_hit=nothing_is_left)
     if settings.retainer is not None:
-        yield Limit("expiry", ("expiries",), nothing_is_left)
+        yield Limit("expiry", reads=("expiries",), is_hit=nothing_is_left)
     if settings.reads:
-        yield Limit("reads", ("consumer",), no_page_is_left)
+        yield Limit("reads", reads=("consumer",), is_hit=no_page_is_left)
 
 
 FUTURE: Mapping[str, str] = {
@@ -85,21 +85,29 @@ def _reader_limits(settings: ScopeSettings) -> Iterator[Limit]:
     for variable, held, fields in budgets:
         for bound, name in fields.items():
             if getattr(held, name):
-                yield Limit(bound, (variable,), used_up_predicate(name))
+                yield Limit(bound, reads=(variable,), is_hit=used_up_predicate(name))
 
 
 def _call_limits(settings: ScopeSettings) -> Iterator[Limit]:
     for name in settings.frontends:
         slots = tuple(slot for slot in settings.calls if slot.startswith(f"{name}."))
-        yield Limit("orders", slots, all_are_started)
+        yield Limit("orders", reads=slots, is_hit=all_are_started)
     done = tuple(f"o.{number}" for number, _ in enumerate(settings.operator, 1))
-    yield Limit("others", done, lambda *others: all(others))
+    yield Limit("others", reads=done, is_hit=lambda *others: all(others))
     for name, reads in zip(settings.frontends, settings.refreshes, strict=True):
-        yield Limit("refreshes", (f"{name}.reads",) if reads else (), no_overlapping_read_is_left)
+        yield Limit(
+            "refreshes",
+            reads=(f"{name}.reads",) if reads else (),
+            is_hit=no_overlapping_read_is_left,
+        )
     for name in settings.readers:
-        yield Limit("reads under way", (f"{name}.reads",), read_bound_predicate(settings.at_once))
+        yield Limit(
+            "reads under way",
+            reads=(f"{name}.reads",),
+            is_hit=read_bound_predicate(settings.at_once),
+        )
     if settings.faults:
-        yield Limit("faults", ("faults",), nothing_is_left)
+        yield Limit("faults", reads=("faults",), is_hit=nothing_is_left)
 
 
 def all_are_started(*slots: Hashable) -> bool:

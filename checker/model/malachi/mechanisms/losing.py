@@ -56,13 +56,27 @@ def restart_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         restart = _Restart(rules, name, len(slots))
         title = f"{name} restarts"
         reads = (*own, "control")
-        yield step(title, "restart", reads, own, restart, {left: has_budget}, makes=["restart"])
+        yield step(
+            title,
+            rule_name="restart",
+            reads=reads,
+            writes=own,
+            rule=restart,
+            conditions={left: has_budget},
+            makes=["restart"],
+        )
         for slot in slots:
             for place in log_slots(settings):
                 lands, variables = f"{slot} lands at {place.variable}", (slot, place.variable)
                 land = _OrphanArrival(rules, slot, place)
                 yield step(
-                    lands, "land", variables, variables, land, {slot: is_orphan}, makes=APPEND
+                    lands,
+                    rule_name="land",
+                    reads=variables,
+                    writes=variables,
+                    rule=land,
+                    conditions={slot: is_orphan},
+                    makes=APPEND,
                 )
 
 
@@ -82,7 +96,15 @@ def expiry_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         expire = _RetentionRule(rules, settings.retainer, segment_of(seq))
         makes = ["delete_segment", "store_drop"]
         allowed = {"expiries": has_budget}
-        yield step(f"{place} expires", "expire", variables, variables, expire, allowed, makes=makes)
+        yield step(
+            f"{place} expires",
+            rule_name="expire",
+            reads=variables,
+            writes=variables,
+            rule=expire,
+            conditions=allowed,
+            makes=makes,
+        )
 
 
 @dataclass(frozen=True, slots=True)

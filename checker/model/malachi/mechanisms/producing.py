@@ -90,40 +90,81 @@ class BatchSteps:
         both, told = (name, slot), (name, slot, "control")
         if self.settings.is_reshaped:
             yield step(
-                f"{slot} is sent", "send", self.plan_reads, told, self.register, is_free, makes=PLAN
+                f"{slot} is sent",
+                rule_name="send",
+                reads=self.plan_reads,
+                writes=told,
+                rule=self.register,
+                conditions=is_free,
+                makes=PLAN,
             )
         else:
             alone = tuple(variable for variable in self.plan_reads if variable != "control")
-            yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
+            yield step(
+                f"{slot} is planned",
+                rule_name="plan",
+                reads=alone,
+                writes=both,
+                rule=self.plan,
+                conditions=is_free,
+                makes=PLAN,
+            )
             yield step(
                 f"{slot} opens a segment",
-                "open",
-                self.plan_reads,
-                told,
-                self.register,
-                is_free,
+                rule_name="open",
+                reads=self.plan_reads,
+                writes=told,
+                rule=self.register,
+                conditions=is_free,
                 makes=PLAN,
             )
         title = f"{slot} is answered"
         answered = {slot: is_a(Answered)}
-        yield step(title, "hear", both, both, self.receive_answer, answered, makes=HEARING)
+        yield step(
+            title,
+            rule_name="hear",
+            reads=both,
+            writes=both,
+            rule=self.receive_answer,
+            conditions=answered,
+            makes=HEARING,
+        )
         if not self.settings.is_reshaped:
             held = {slot: is_a(Held)}
-            yield step(f"{slot} is held too long", "hold", both, (slot,), self.time_out, held)
+            yield step(
+                f"{slot} is held too long",
+                rule_name="hold",
+                reads=both,
+                writes=(slot,),
+                rule=self.time_out,
+                conditions=held,
+            )
             if self.settings.may(FaultKind.SILENCE):
                 written = (name, "control")
                 rule = self.open_unheard
                 opens = f"{slot} opens unheard"
                 makes = unanswered_names(*PLAN)
                 yield fault(
-                    opens, "open unheard", self.plan_reads, written, rule, is_free, makes=makes
+                    opens,
+                    rule_name="open unheard",
+                    reads=self.plan_reads,
+                    writes=written,
+                    rule=rule,
+                    conditions=is_free,
+                    makes=makes,
                 )
         if not self.settings.has_brokers:
             yield from append_steps(self.settings, self.rules, slot)
         if self.settings.may(FaultKind.LOSS):
             under_way = {slot: is_under_way}
             yield fault(
-                f"{slot} is lost", "lose", both, both, self.lose, under_way, makes=["give_up"]
+                f"{slot} is lost",
+                rule_name="lose",
+                reads=both,
+                writes=both,
+                rule=self.lose,
+                conditions=under_way,
+                makes=["give_up"],
             )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:

@@ -82,12 +82,26 @@ def roll_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     for name in settings.frontends:
         said = f"Whatever messages were lost, {name} can still finish its pending rolls."
         goal = f"an_owed_roll_of_{name}_can_still_be_settled"
-        yield ProgressGoal(goal, "ROL-38", said, "possible", (name,), has_no_pending_roll)
+        yield ProgressGoal(
+            goal,
+            clause="ROL-38",
+            sentence=said,
+            kind="possible",
+            reads=(name,),
+            reached=has_no_pending_roll,
+        )
         goal, said = (
             f"an_owed_roll_of_{name}_is_settled_at_last",
             (f"{name} eventually finishes every pending roll."),
         )
-        yield ProgressGoal(goal, "ROL-38", said, "inevitable", (name,), has_no_pending_roll)
+        yield ProgressGoal(
+            goal,
+            clause="ROL-38",
+            sentence=said,
+            kind="inevitable",
+            reads=(name,),
+            reached=has_no_pending_roll,
+        )
 
 
 def held_batch_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
@@ -141,12 +155,12 @@ def reshape_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     yield _inevitable_goal(goal, "ROL-39", sentence, ("control", "logs"), no_head_is_fenced)
     yield ProgressGoal(
         "a_refused_reshape_can_be_tried_again",
-        "RNG-15",
-        "Whatever was lost or refused, some way leads from the next try to the children.",
-        "possible",
-        ("control", *works, *reads),
-        is_reshaped,
-        may_try_again,
+        clause="RNG-15",
+        sentence="Whatever was lost or refused, some way leads from the next try to the children.",
+        kind="possible",
+        reads=("control", *works, *reads),
+        reached=is_reshaped,
+        owed=may_try_again,
     )
     yield _inevitable_goal(
         "a_reshape_that_nobody_disturbs_is_done_at_last",
@@ -165,12 +179,12 @@ def write_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
     copies = (copy_name(broker, seq) for seq in segments for broker in settings.brokers)
     writable = ProgressGoal(
         "a_range_can_take_writes_again",
-        "ROL-39",
-        "Whatever was fenced, the range can still get an active segment with a majority of"
+        clause="ROL-39",
+        sentence="Whatever was fenced, the range can still get an active segment with a majority of"
         " unfenced copies.",
-        "possible",
-        ("control", *settings.brokers, *copies),
-        partial(is_writable, settings),
+        kind="possible",
+        reads=("control", *settings.brokers, *copies),
+        reached=partial(is_writable, settings),
         but_for=(("F36", partial(only_followers_are_fenced, settings)),),
     )
     yield writable
@@ -227,7 +241,12 @@ def consumer_goals(_: ScopeSettings) -> Iterator[ProgressGoal]:
     sentence = "Whatever expired or failed, some way leads the consumer to the end of its range."
     reads = ("f1", "control", "logs", "past", "c1")
     possible = ProgressGoal(
-        "a_consumer_can_still_reach_the_end", "RDG-32", sentence, "possible", reads, has_read_to_end
+        "a_consumer_can_still_reach_the_end",
+        clause="RDG-32",
+        sentence=sentence,
+        kind="possible",
+        reads=reads,
+        reached=has_read_to_end,
     )
     yield possible
     name = "a_consumer_reaches_the_end_at_last"
@@ -270,7 +289,15 @@ def _inevitable_goal(
     owed: Callable[..., bool] | None = None,
 ) -> ProgressGoal:
     """Return the liveness goal that `reached` eventually holds; `owed` is its precondition."""
-    return ProgressGoal(name, rule_id, sentence, "inevitable", reads, reached, owed)
+    return ProgressGoal(
+        name,
+        clause=rule_id,
+        sentence=sentence,
+        kind="inevitable",
+        reads=reads,
+        reached=reached,
+        owed=owed,
+    )
 
 
 def has_no_pending_roll(front: Frontend) -> bool:

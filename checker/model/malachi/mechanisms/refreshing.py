@@ -29,18 +29,57 @@ def refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         stored, due = (*both, *settings.places), {slot: is_recovering}
         title = f"{name} begins to read"
         ready = {slot: may_begin_read}
-        yield step(title, "read", (slot, "control"), (slot,), refresh.begin_read, ready)
+        yield step(
+            title,
+            rule_name="read",
+            reads=(slot, "control"),
+            writes=(slot,),
+            rule=refresh.begin_read,
+            conditions=ready,
+        )
         if settings.is_reshaped:
             rule = refresh.install_and_recover
             makes = REFRESH + RECOVER
-            yield step(f"{name} refreshes", "install", stored, both, rule, read, makes=makes)
+            yield step(
+                f"{name} refreshes",
+                rule_name="install",
+                reads=stored,
+                writes=both,
+                rule=rule,
+                conditions=read,
+                makes=makes,
+            )
             continue
-        yield step(f"{name} refreshes", "install", both, both, refresh.install, read, makes=REFRESH)
-        yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due, makes=RECOVER)
+        yield step(
+            f"{name} refreshes",
+            rule_name="install",
+            reads=both,
+            writes=both,
+            rule=refresh.install,
+            conditions=read,
+            makes=REFRESH,
+        )
+        yield step(
+            f"{name} recovers",
+            rule_name="recover",
+            reads=stored,
+            writes=both,
+            rule=refresh.recover,
+            conditions=due,
+            makes=RECOVER,
+        )
         if settings.may(FaultKind.MUTENESS):
             mute = refresh.fail_recovery
             seeds = ["seed_unrecovered_range"]
-            yield fault(f"{name} hears nothing", "recover mute", both, both, mute, due, makes=seeds)
+            yield fault(
+                f"{name} hears nothing",
+                rule_name="recover mute",
+                reads=both,
+                writes=both,
+                rule=mute,
+                conditions=due,
+                makes=seeds,
+            )
 
 
 def may_begin_read(reading: Reading) -> bool:

@@ -46,7 +46,14 @@ def reshape_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         reads = ("control", *settings.places)
         heal = _SealOrphans(settings, rules)
         makes = ["authority_command"]
-        yield step("a coordinator heals", "heal", reads, ("control",), heal, makes=makes)
+        yield step(
+            "a coordinator heals",
+            rule_name="heal",
+            reads=reads,
+            writes=("control",),
+            rule=heal,
+            makes=makes,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,23 +71,58 @@ class _ReshapeSteps:
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_fence_answer}
         title = f"{name} looks for a head"
         reads = (name, work)
-        yield step(title, "look", reads, (work,), self.send_fence, free, makes=["active_roll"])
+        yield step(
+            title,
+            rule_name="look",
+            reads=reads,
+            writes=(work,),
+            rule=self.send_fence,
+            conditions=free,
+            makes=["active_roll"],
+        )
         stored = (work, *self.settings.places)
         label = f"{name}'s fence arrives"
         guard = {work: has_sent_fence}
-        yield step(label, "close", stored, stored, self.deliver_fence, guard, makes=FENCE)
+        yield step(
+            label,
+            rule_name="close",
+            reads=stored,
+            writes=stored,
+            rule=self.deliver_fence,
+            conditions=guard,
+            makes=FENCE,
+        )
         record, reshape = (
             partial(self.run_answered, self.seal),
             partial(self.run_answered, self.reshape),
         )
         yield step(
-            f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
+            f"{name} records a seal",
+            rule_name="record",
+            reads=told,
+            writes=told,
+            rule=record,
+            conditions=closed,
+            makes=["record_seal"],
         )
-        yield step(f"{name} reshapes", "reshape", told, told, reshape, free, makes=RESHAPING)
+        yield step(
+            f"{name} reshapes",
+            rule_name="reshape",
+            reads=told,
+            writes=told,
+            rule=reshape,
+            conditions=free,
+            makes=RESHAPING,
+        )
         if self.settings.may(FaultKind.LOSS):
             under_way = {work: has_fence}
             yield fault(
-                f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
+                f"{name}'s fence is lost",
+                rule_name="lose fence",
+                reads=(work,),
+                writes=(work,),
+                rule=self.lose,
+                conditions=under_way,
             )
         if self.settings.may(FaultKind.SILENCE):
             record, reshape = (
@@ -89,10 +131,26 @@ class _ReshapeSteps:
             )
             records = f"{name} records unheard"
             lost_seal = unanswered_names("record_seal")
-            yield fault(records, "record unheard", told, told, record, closed, makes=lost_seal)
+            yield fault(
+                records,
+                rule_name="record unheard",
+                reads=told,
+                writes=told,
+                rule=record,
+                conditions=closed,
+                makes=lost_seal,
+            )
             reshapes = f"{name} reshapes unheard"
             makes = unanswered_names(*RESHAPING)
-            yield fault(reshapes, "reshape unheard", told, told, reshape, free, makes=makes)
+            yield fault(
+                reshapes,
+                rule_name="reshape unheard",
+                reads=told,
+                writes=told,
+                rule=reshape,
+                conditions=free,
+                makes=makes,
+            )
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:
         """[ROL-23] Fence the head of the next parent range, or mark it ready if it has no head."""

@@ -54,12 +54,24 @@ def roll_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     for name in settings.sweepers:
         sweep = _AgeSweep(rules, name)
         yield step(
-            f"{name} sweeps", "sweep", (name, "control"), (name,), sweep, makes=["request_rolls"]
+            f"{name} sweeps",
+            rule_name="sweep",
+            reads=(name, "control"),
+            writes=(name,),
+            rule=sweep,
+            makes=["request_rolls"],
         )
     for place, segment_id in places if settings.may(FaultKind.FAILOVER) else ():
         variables, failover = ("control", place.variable), _FailoverRule(rules, place, segment_id)
         title = f"{place.variable} fails over"
-        yield fault(title, "fail over", variables, variables, failover, makes=["authority_command"])
+        yield fault(
+            title,
+            rule_name="fail over",
+            reads=variables,
+            writes=variables,
+            rule=failover,
+            makes=["authority_command"],
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,30 +90,95 @@ class _FenceSteps:
         both, told = (name, slot), (name, slot, "control")
         free, asked, closed = {slot: is_nothing}, {slot: is_fence_sent}, {slot: is_fence_answered}
         yield step(
-            f"{name} fences {place}", "fence", both, both, self.send, free, makes=["fences_to_send"]
+            f"{name} fences {place}",
+            rule_name="fence",
+            reads=both,
+            writes=both,
+            rule=self.send,
+            conditions=free,
+            makes=["fences_to_send"],
         )
         stored = (slot, place)
         if not settings.has_brokers:
-            yield step(f"{slot} closes", "close", stored, stored, self.deliver, asked, makes=FENCE)
-        yield step(f"{slot} is recorded", "record", told, told, self.seal, closed, makes=RECORD)
-        yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
-        yield step(f"{slot} is late", "wait", both, (name,), self.time_out, free, makes=["wait"])
+            yield step(
+                f"{slot} closes",
+                rule_name="close",
+                reads=stored,
+                writes=stored,
+                rule=self.deliver,
+                conditions=asked,
+                makes=FENCE,
+            )
+        yield step(
+            f"{slot} is recorded",
+            rule_name="record",
+            reads=told,
+            writes=told,
+            rule=self.seal,
+            conditions=closed,
+            makes=RECORD,
+        )
+        yield step(
+            f"{slot} is settled",
+            rule_name="settle",
+            reads=both,
+            writes=both,
+            rule=self.settle,
+            conditions=closed,
+            makes=RECORD,
+        )
+        yield step(
+            f"{slot} is late",
+            rule_name="wait",
+            reads=both,
+            writes=(name,),
+            rule=self.time_out,
+            conditions=free,
+            makes=["wait"],
+        )
         if settings.may(FaultKind.DELAY):
             under_way = {slot: is_not_none}
             yield fault(
-                f"{slot} is slow", "delay", both, (name,), self.time_out, under_way, makes=["wait"]
+                f"{slot} is slow",
+                rule_name="delay",
+                reads=both,
+                writes=(name,),
+                rule=self.time_out,
+                conditions=under_way,
+                makes=["wait"],
             )
         if settings.may(FaultKind.LOSS):
             under_way = {slot: is_not_none}
-            yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
+            yield fault(
+                f"{slot} is lost",
+                rule_name="lose fence",
+                reads=(slot,),
+                writes=(slot,),
+                rule=self.lose,
+                conditions=under_way,
+            )
         if settings.may(FaultKind.SILENCE):
             unheard = self.record_unanswered
             title = f"{slot} is unheard"
             makes = unanswered_names(*RECORD)
-            yield fault(title, "record unheard", told, told, unheard, closed, makes=makes)
+            yield fault(
+                title,
+                rule_name="record unheard",
+                reads=told,
+                writes=told,
+                rule=unheard,
+                conditions=closed,
+                makes=makes,
+            )
         if settings.may(FaultKind.FAILURE):
             yield fault(
-                f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
+                f"{slot} fails",
+                rule_name="fail fence",
+                reads=both,
+                writes=both,
+                rule=self.fail,
+                conditions=asked,
+                makes=["forget_fence"],
             )
 
     def send(self, front: Frontend, _fence: None) -> Outcomes:

@@ -87,18 +87,24 @@ def append_steps(settings: ScopeSettings, rules: Rules, slot: str) -> Iterator[S
         variables, append = (slot, each.variable), _PrimaryAppend(settings, rules, slot, each)
         name = f"{slot} arrives" if settings.is_reshaped else f"{slot} reaches {each.variable}"
         yield step(
-            name, "append", variables, variables, append.deliver, {slot: each.takes}, makes=APPEND
+            name,
+            rule_name="append",
+            reads=variables,
+            writes=variables,
+            rule=append.deliver,
+            conditions={slot: each.takes},
+            makes=APPEND,
         )
     for each in places if settings.may(FaultKind.SHORTAGE) else ():
         variables, append = (slot, each.variable), _PrimaryAppend(settings, rules, slot, each)
         name = f"{slot} reaches {each.variable} alone"
         yield fault(
             name,
-            "append short",
-            variables,
-            variables,
-            append.store_alone,
-            {slot: each.takes},
+            rule_name="append short",
+            reads=variables,
+            writes=variables,
+            rule=append.store_alone,
+            conditions={slot: each.takes},
             makes=APPEND,
         )
 

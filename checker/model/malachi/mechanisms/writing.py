@@ -87,7 +87,14 @@ def writer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     writer = _TopicChanges(settings, rules)
     for rule_name, act in writer.allowed_changes(settings.future):
         name = NAMES.get(rule_name, f"f2 {rule_name}s")
-        yield step(name, rule_name, VARIABLES, VARIABLES, act, makes=JUDGED.get(rule_name, ()))
+        yield step(
+            name,
+            rule_name=rule_name,
+            reads=VARIABLES,
+            writes=VARIABLES,
+            rule=act,
+            makes=JUDGED.get(rule_name, ()),
+        )
     if settings.future.own:
         variables = ("f1", "control", "logs", "left")
         change = _LimitedChange("own", writer.reshape_on_reader)
