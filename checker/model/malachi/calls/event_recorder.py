@@ -107,6 +107,7 @@ class Recorder(_Base):
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
         """[RFR-29] Recover a frontend's ranges from their end offsets, with one event for each."""
         for each in ends:
+            # The id of a range's last segment, and its end, or None if that could not be learned.
             (range_id, seq), end = each
             args: dict[str, object] = {"range": range_id, "min_seq": seq + 1}
             if end is not None:
@@ -131,6 +132,7 @@ def _recording_method(call: Call, rule: str) -> Callable[..., Any]:
     name, sort = call.name, call.split_result
 
     def call_and_record(self: Recorder, front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+        # `given` holds the call's own arguments (`names`), and then its callbacks (`kinds`).
         args, function = dict(zip(names, given)), getattr(self.rules, rule)  # noqa: B905 # hot
         if kinds:
             served = dict(zip(kinds, given[len(names) :]))  # noqa: B905 # the last is optional

@@ -149,6 +149,8 @@ def _forwarding_rule(made: Call, make: Make) -> Function:
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
     def call_with_named_arguments(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+        # `given` holds the arguments `names`, then the callbacks `kinds`. Iterables become tuples,
+        # so that both the call and its event can read them.
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])

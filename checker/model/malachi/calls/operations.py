@@ -91,6 +91,7 @@ def produce_after_opening(front: Frontend, groups: Groups, effects: Effects) -> 
         answers[command] = effects.command(view, command)
         return answers[command]
 
+    # Planning sends the registrations. Its frontend is dropped, and the produce reuses the answers.
     _, planned = producing.plan_groups(front, groups, send_and_keep, effects.policy)
     if isinstance(planned, Refusal):
         return front, planned
@@ -180,6 +181,7 @@ class Operation:
 
     def __post_init__(self) -> None:
         """Build the encoder and the decoder of the arguments."""
+        # The template is the Python expression that fetches a field: here, by key from a mapping.
         write = fields_writer(self.arguments, "it[{!r}]")
         read: Reader[dict[str, Any]] = fields_reader(self.arguments, dict)
         unsaid = {name: self.arguments[name].encode(value) for name, value in self.later.items()}

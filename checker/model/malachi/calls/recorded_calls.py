@@ -330,6 +330,7 @@ def metadata_of_vnode(
     def is_owned(topic: TopicName) -> bool:
         return route(running, topic) == vnode
 
+    # Each pair is a (key, value). The keys are topics, range ids, segment ids and (group, topic).
     return Metadata(
         topics=Map(pair for pair in whole_view.topics.items() if is_owned(pair[0])),
         ranges=Map(pair for pair in whole_view.ranges.items() if is_owned(pair[0].topic)),

@@ -2,6 +2,9 @@
 
 An id is a list, a command is a list of its tag and its fields, and any other value is an object of
 its fields. Codecs are derived from the classes of `spec`; only the exceptions are written out here.
+
+A `Codec` is built from an encoder, a decoder and a JSON Schema. A decoder takes a JSON value (a
+*term*), and a name for it in error messages. `codec.used()` is the schema to embed in another.
 """
 
 import json

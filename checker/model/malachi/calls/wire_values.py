@@ -227,6 +227,7 @@ def is_refusal_type(kind: object) -> TypeGuard[type[Refusal]]:
 
 
 def _refusal_codec() -> Codec[Refusal]:
+    # `InvalidArgument` comes last and matches any value, so it is sent without its details.
     return union_of(
         *(
             reply_case(each)

@@ -157,6 +157,8 @@ def _write_lines(now: Situation, keys: Mapping[TopicName, list[str]], ending: st
     `ending` is added to the names of the records, to keep them apart from earlier ones.
     """
     for number, name in enumerate(now.setup.frontends):
+        # A record's name is letters and then its key. The letter shows the frontend, and is
+        # repeated to show the topic: `yy0` is f2's record for key 0 of the second topic.
         letter = "xyz"[number % 3] + "w" * (number // 3)
         yield from [f"{name} refreshes"] if number or ending else ()
         for at, topic in enumerate(sorted(keys), 1):
@@ -172,6 +174,7 @@ def _retention_queries(now: Situation) -> Lines:
 
     A limit by age follows. They remove nothing, and show a wrong size or date of a segment.
     """
+    # The audit itself adds one record from each frontend to each active range, or two with racks.
     of_the_audit = len(now.setup.frontends) * (2 if now.setup.options.spread_by else 1)
     totals = Counter({each: of_the_audit for each, _ in now.active})
     for each, one in (*now.sealed, *now.heads):

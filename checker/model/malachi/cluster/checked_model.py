@@ -1,4 +1,9 @@
-"""Builds a searchable `Model` from the cluster's state space and the invariants of harm."""
+"""Builds a searchable `Model` from the cluster's state space and the invariants of harm.
+
+The invariants of harm judge what clients are told. A state of the `Space` is (remaining work,
+cluster, observer's history), and a `Move` is (step index, next state, verdict, chosen task,
+result).
+"""
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence

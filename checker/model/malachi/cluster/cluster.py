@@ -429,6 +429,8 @@ class Cluster:
 
         The reference calls this as its `command_fun`. A fault may hit the command or the reply.
         """
+        # `held` is the sender's view. `Replied` takes the command, the reply, the sender's view
+        # before and after, and whether a proper answer arrived.
         tag, failure = command.tag, None
         segment_id = segment_in([command])
         if self.injects_fault("commands", f"{tag} is lost", segment_id):
@@ -456,6 +458,8 @@ class Cluster:
 
     def _exchange(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Apply a command whose reply arrives, and return the frontend's new view and the reply."""
+        # `bring` chooses the view that comes with the reply. If `whole_mode` is set, that one
+        # function both applies the command and chooses the view.
         if (whole_mode := self.rules.whole_mode) is None:
             reply = self.apply(command, self.name)
             return self.rules.bring(self.control, held, command, reply), reply
@@ -554,6 +558,7 @@ class Cluster:
             self.variables[DISKS] = self.disks.set(change.segment_id, copies)
         elif change.segment_id in self.disks:
             self.variables[DISKS] = self.disks.delete(change.segment_id)
+        # A record may be lost unless the old records are a prefix of the new ones.
         old, new = (() if each is None else each.records for each in (change.before, change.log))
         self._has_lost |= new[: len(old)] != old
 
@@ -589,6 +594,7 @@ class Cluster:
             edge, replicas = edge_of(segment), {*segment.replica_set}
             held: dict[bytes, set[Broker]] = {}
             for broker, log in copies.items():
+                # Count only the records between the segment's start and its sealed end.
                 first = max(0, segment.start_offset - log.start)
                 for each in log.records[first : None if edge is None else max(0, edge - log.start)]:
                     held.setdefault(each.value, set()).add(broker)
@@ -660,6 +666,7 @@ def wipe_arrives(
     if broker in cluster.copies(segment_id):
         cluster.emit(Wiped(segment_id, broker))
         cluster.remove(segment_id, (broker,))
+    # Under rules that keep a fence after a deletion, a broker without a copy gets one too.
     elif start is not None and (left := cluster.rules.remove(Log(start))):
         cluster.set_copy("drop", segment_id, broker, left)
     if not cluster.setup.has_instant_delivery and (wipe := cluster.callers.wipes.get(segment_id)):

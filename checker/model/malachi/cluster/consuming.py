@@ -1,4 +1,9 @@
-"""The script acts of consumers: each way to read a topic, page by page."""
+"""The script acts of consumers: each way to read a topic, page by page.
+
+`@act` takes the regex of a script line (`F` is any frontend), the act's kind, and a function that
+offers its possible lines. The act receives the regex's groups. `facts.Consuming` describes a read:
+the consumer (empty for one that keeps no cursor), the topic, the results and the page size.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -309,6 +314,7 @@ def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) 
         block = metadata.ranges[range_id]
         sources = (*(each for each in block.parents if segments_of(metadata, each)), range_id)
         keys, error = range(block.key_start, block.key_end), "".join(map(error_of, answers[-1:]))
+        # A read that uses up all `most` pages is taken to be endless.
         ending = (error, len(answers) == most, is_elsewhere)
         found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
         if not is_elsewhere:
@@ -337,6 +343,8 @@ def _has_caught_up(answers: list[Page | Refusal], *, is_once: bool) -> bool:
 
 def _is_blocked_by_unconfirmed_end(cluster: Cluster, range_id: RangeId) -> bool:
     """[REP-21] Return whether an unconfirmed end blocks a range, and tell the monitors."""
+    # The rule is None without that repair. A doubt is a (segment, end) that a primary has reported
+    # and no majority has confirmed.
     rule = cluster.rules.is_in_doubt
     doubt = rule and cluster.callers.doubts.get((cluster.name, range_id))
     if not (rule and doubt):

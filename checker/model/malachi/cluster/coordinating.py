@@ -1,6 +1,10 @@
 """The script acts of brokers and of the coordinator that closes segments: stops and failovers.
 
 The coordinator runs on a frontend, which refreshes its view before each of its jobs.
+
+`@act` takes a script line's regex, the act's kind, and a function that lists the lines possible
+now. `F` stands for a frontend, and `now.either(a, b)` is `a` in a search and `b` in a random run. A
+`@message` is a later step of an act. A *tail* is the end at which a segment is to be sealed.
 """
 
 from collections.abc import Iterable
@@ -36,6 +40,7 @@ def _stoppable_brokers(now: Situation) -> list[Broker]:
     """Return the brokers that may stop next, which is none once enough of them are down."""
     if now.is_random_run:
         return now.live if 2 * len(now.down) <= now.setup.options.replication_factor else []
+    # To stay small, a search stops one broker at a time, and only one of the first two.
     return [] if now.down or now.setup.options.replication_factor == 1 else now.live[:2]
 
 
@@ -189,6 +194,8 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
         for each in plan
         if isinstance(each, SealSegment) and (best := highest.get(each.segment_id))
     )
+    # Copy the last records to replicas that lack them, if the rules ask for it. Then call
+    # `send_failover` with the remaining arguments.
     write_back(cluster, tails, send_failover, plan, tails, tuple(answers))
 
 
@@ -225,6 +232,7 @@ def seal_orphans(cluster: Cluster) -> None:
         held = cluster.copies(segment_id).get(primary)
         if not (probed := cluster.rules.probe(held)):
             return None
+        # `probed` is the copy after the probe, its end and its byte size.
         tails.append(Tail(segment_id, primary, probed[1]))
         if probed[0] != held:
             cluster.set_copy("fence", segment_id, primary, probed[0])

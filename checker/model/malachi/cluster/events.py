@@ -95,6 +95,7 @@ class Traced(Cluster):
         while pending:
             self.following = []
             self.perform(pending.pop())
+            # An atomic act also runs its messages. They are reversed because `pending` is a stack.
             pending += self.following[::-1] if task.is_whole else ()
         return self.events
 
@@ -158,6 +159,7 @@ class Traced(Cluster):
     def _followers_reached(self, made: Iterable[EffectDone]) -> Iterator[frozenset[Broker] | None]:
         """Yield, for each batch of a call, the followers that got it, or None if it was lost."""
         reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
+        # The first argument of a `replicate` request is the batch.
         return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
 
     def _record_update(
@@ -176,6 +178,7 @@ class Traced(Cluster):
         return self._record_update("restart", {}, original, front, view)
 
     def _traced_give_up(self, original: Function, front: Frontend, *given: object) -> Frontend:
+        # `given` is the failed batch's range and its number of records.
         return self._record_update("give_up", {"range": given[0]}, original, front, *given)
 
     # The coordinator
@@ -220,6 +223,7 @@ class Traced(Cluster):
 
     def _traced_orphan_plan(self, original: Function, *given: Any) -> Any:  # noqa: ANN401 # the same
         """Return the plan that seals fenced heads, and keep their ends for later events."""
+        # `given` is the metadata, the (segment, end, byte size) of each fenced head, and the time.
         plan = original(*given)
         self._decided = [
             ("orphaned_fence_plan", {"segment": each, "end_offset": end})

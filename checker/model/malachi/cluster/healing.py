@@ -1,4 +1,9 @@
-"""The script acts that repair the copies of sealed segments."""
+"""The script acts that repair the copies of sealed segments.
+
+A replica moves in three steps: the spare broker gets a copy, the control plane lists (*names*) it,
+and the old broker deletes (*clears*) its copy. `@act` gives the script line that starts such work,
+its kind, and a function that offers the lines possible now. `F` stands for any frontend.
+"""
 
 from itertools import product
 
@@ -87,6 +92,7 @@ def cut_arrives(cluster: Cluster, order: Overrun) -> None:
 
 def _replace_lines(now: Situation) -> Lines:
     """Yield the lines that move a replica of a sealed segment to a live broker without one."""
+    # `either` takes its first argument in a search, and its second in a random run.
     for each, one in now.either(now.sealed[-1:], now.sealed):
         spare = [broker for broker in now.live if broker not in one.replica_set]
         few = product(one.replica_set[:1], spare[-1:])
@@ -140,6 +146,7 @@ def copy_arrives(
     if cluster.is_up(work.spare) and not cluster.injects_fault(
         "followers", "the copying fails", work.segment_id
     ):
+        # A repair marks the copy with this move's number, so that an older deletion spares it.
         if with_move := cluster.rules.with_move:
             old = cluster.copies(work.segment_id).get(work.spare)
             copy = with_move(copy, old, repairs.next_move(seen))

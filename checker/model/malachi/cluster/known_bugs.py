@@ -3,6 +3,11 @@
 Each detector looks at one kind of internal event, and returns whether a repair would have prevented
 it. A violation is attributed to a bug only if the bug was triggered earlier in the run, and that
 repair is off.
+
+The event is called `it`. In a `Replied`, `held` is the sender's view before the command and `came`
+its view after the reply. In an `Applied`, `before` and `after` are the control plane, and `caller`
+is empty if nobody waits. In a `Turned`, they are the frontend around a call. In an `Installed`, a
+refresh has turned the view `before` into `view`. A segment whose `length` is None is active.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -447,6 +452,7 @@ def last_segment_is_removed(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a command removes the last listed segment of a range."""
     if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
         return False
+    # A row of the layout includes the segment's id, so this compares it with the last segment's.
     return it.command.segment_id in _segment_layout(it.before, it.command.segment_id.range_id)[-1]
 
 

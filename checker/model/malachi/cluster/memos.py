@@ -71,6 +71,8 @@ class Reads:
     def changes(self, touched: Iterable[tuple[int, Hashable]]) -> Changes:
         """Return the changes of a call, given the final value at each position that it touched."""
         seen, number = self.seen, self.values.number
+        # `seen` itself is the default, so a value that was set without being read counts as
+        # changed.
         return tuple([(at, number(last)) for at, last in touched if seen.get(at, seen) is not last])
 
     def remember(self, tree: Tree, result: Result) -> Result:

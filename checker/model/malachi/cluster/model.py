@@ -49,6 +49,7 @@ class ScriptSpace(Space):
         Each actor has a step that runs its next task, and may have a second that adds a fault.
         """
         for place, name in enumerate(actors):
+            # `last` waits for all other actors, and those in between wait only for `first`.
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
             self._doers.append((place, False))
             yield f"{name} goes on", "act", Guard((name, *earlier), _is_actor_ready)
@@ -59,6 +60,7 @@ class ScriptSpace(Space):
 
     def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return each unblocked actor's next task, also with a fault if one is allowed."""
+        # `variables[actor]` is an actor's remaining tasks, and a step is (name, rule name, guard).
         named = dict(zip(self.names, variables, strict=False))
         return [
             Option(
@@ -88,6 +90,7 @@ def _remaining_work(variables: Parts, actor: int, is_faulty: bool, sent: Sent) -
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.
     """
+    # `variables` holds each actor's tuple of tasks and, last, the budget of faults if there is one.
     after: list[Any] = [
         sent.mark_stale(each) if isinstance(each, tuple) else each for each in variables
     ]
@@ -115,6 +118,7 @@ def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterat
     stepper, (_, node, notes) = space.stepper, state
     for task, fault_at in space.tasks_of_move(state, move):
         work = stepper.intern_work(task, is_faulty=fault_at is not None)
+        # There is one result for each point of a fault, counted from 1, or one without a fault.
         node, done = stepper.run_task(node, work)[(fault_at or 1) - 1]
         yield from stepper.answers(notes, done)
         notes, _ = stepper.judge_facts(notes, done.told)
@@ -131,6 +135,7 @@ def tasks_in(
     stepper, node = space.stepper, state[1]
     for task, fault_at in space.tasks_of_move(state, move):
         yield stepper, stepper.decode_state(node), task, fault_at
+        # Advance the cluster: without a fault, `run_task` returns a single (state, result) pair.
         node = stepper.run_task(node, stepper.intern_work(task))[0][0]
 
 
@@ -154,6 +159,7 @@ def unreachable_faults(script: Script, faults: int, rules: Rules) -> dict[Task, 
     while stack and unmet:
         for _, after, _, option, done in space.moves(stack.pop()):
             if option is not None and done is not None and option.work.task in unmet:
+                # `scripted` holds the requested faults that have not happened in this step.
                 if done.scripted:
                     unmet[option.work.task].update(done.possible)
                 else:

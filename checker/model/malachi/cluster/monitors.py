@@ -144,6 +144,7 @@ class Monitors:
 
     def _derive_events(self, cluster: Cluster, it: object) -> tuple[object, ...]:
         """Return the events to check for an internal event, and remember replies to commands."""
+        # `Turned` marks the end of a frontend's call, which thus gets the replies collected so far.
         if isinstance(it, Replied):
             self._has_registered |= isinstance(it.command, commands.RegisterSegment)
             self._replies += ((it, cluster.control if it.is_answered else it.held),)
@@ -212,6 +213,7 @@ def _registration_cases(it: Returned, _: Cluster) -> Cases:
 @monitor_for(invariants.a_sealed_refusal_is_remembered)
 def _sealed_refusal_cases(it: BatchRefused, cluster: Cluster) -> Cases:
     """Yield the segment that refused a batch, and the one that the frontend knows as closed."""
+    # `closed` is None, or a pair that begins with the id of the closed segment.
     closed = cluster.front.closed.get(it.segment_id.range_id)
     yield it.segment_id, closed and closed[0]
 
@@ -309,6 +311,8 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
     block = metadata_of(view, it.range_id.topic).ranges.get(it.range_id)
     if block is None or isinstance(it.reply, Refusal) or it.start == DONE:
         return
+    # The read has finished `sources[first:last]`, from its start up to its new cursor. A page with
+    # room left has also finished the range in which that cursor stands.
     sources = (it.range_id,) if it.call == "read" else (*block.parents, it.range_id)
     first, offset = it.start if isinstance(it.start, Cursor) else (0, 0)
     cursor = getattr(it.reply, "cursor", None)
@@ -457,6 +461,8 @@ def _seal_cases(it: Applied, cluster: Cluster) -> Cases:
 
 @monitor_for(invariants.an_unconfirmed_end_is_not_hidden_behind_an_empty_page)
 def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
+    # `it.end` is a primary's end that no majority has confirmed. `mark` is how far the frontend
+    # both knows the range and takes it for durable.
     front, range_id = cluster.front, it.segment_id.range_id
     mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
     yield _listed_segments(front.view, range_id), it.segment_id, it.end, mark, it.is_refused
@@ -464,6 +470,8 @@ def _unconfirmed_end_cases(it: Doubting, cluster: Cluster) -> Cases:
 
 @monitor_for(invariants.each_command_of_an_operator_makes_a_new_version)
 def _topic_version_cases(it: VersionCounted, _: Cluster) -> Cases:
+    # The topic's version before and after an operator's command, and whether the command was
+    # refused for another reason than a migration.
     yield it.before, it.after, isinstance(it.reply, Refusal) and it.reply != Migrating()
 
 
@@ -530,6 +538,7 @@ def _topics_in_any(views: Collection[View]) -> set[TopicName]:
 def _topic_data(view: View, topic: TopicName) -> Hashable:
     """Return all that a view holds on one topic, as a hashable value."""
     it = metadata_of(view, topic)
+    # The keys are range ids, segment ids and, in `committed`, (group, topic).
     return (
         it.topics.get(topic),
         frozenset(pair for pair in it.ranges.items() if pair[0].topic == topic),

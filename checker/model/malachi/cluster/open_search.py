@@ -3,6 +3,9 @@
 An act is something that a client, an operator or a timer starts. A few fixed acts come first.
 Whenever no message is in transit, a final audit lets the cluster settle and checks that it serves
 clients.
+
+A state is (agenda, node, notes): the messages and the budget, the cluster, and the observer's
+history. A move is (step index, next state, verdict, chosen option, its result).
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -146,6 +149,7 @@ class OpenSpace(Space):
         return [
             option
             for at, task in enumerate(messages)
+            # Equal messages are adjacent, and one of them stands for all.
             if not at or task != messages[at - 1]
             for option in self._task_options(
                 MESSAGE, task, messages[:at] + messages[at + 1 :], budget
@@ -179,6 +183,8 @@ class OpenSpace(Space):
         task = parse_task(line, is_atomic=False)
         used = budget.used.after(task, self.stepper.setup.frontends)
         after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
+        # This is the run's act `number`, from 1. The first `_deciding` acts decide who owns the
+        # run.
         if number <= self._deciding:
             begun = tuple(sorted((*budget.begun, line)))
             if number < self._deciding:

@@ -1,4 +1,9 @@
-"""The script acts on topics, policies, group positions and brokers, and their lookups."""
+"""The script acts on topics, policies, group positions and brokers, and their lookups.
+
+An `@act` has a regex, whose groups it receives, a kind, and a function that offers its script
+lines. In those, `F` is any frontend, `in vain` expects a refusal, and `v` is a topic that does not
+exist. `now.either(few, many)` gives `few` in a search and `many` in a random run.
+"""
 
 from collections.abc import Hashable, Iterator, Mapping
 from itertools import combinations, product
@@ -263,6 +268,7 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
 
     If the script line says `tries to move`, the control plane may accept or refuse the move.
     """
+    # `given` holds the three groups of `SEGMENT`, and then the brokers.
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
     old = segment_entry(cluster.control, segment_id)
     reply = _send_command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
@@ -304,6 +310,7 @@ def hear_of_brokers(cluster: Cluster, names: str) -> None:
 def _rack_lines(now: Situation) -> Lines:
     """Yield the possible script lines in which a frontend is told the brokers' racks."""
     count = len(now.setup.options.brokers)
+    # One character for each broker: its rack, `?` for no rack, or `-` for an unknown broker.
     for racks in ("aaaaaaaaa", "ababababa", "abcdefghi", "?-abcdefg"):
         yield f"F hears that the racks are {' '.join(racks[:count])}"
 
@@ -337,6 +344,7 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
     Requests may fail until the cluster has settled.
     """
     view = cluster.control
+    # The new vnode's name and token. With the topic's own hash as its token, it owns the topic.
     new = (VnodeId("v3"), hashing.position_of(moved.encode(), 1 << view.ring_bits))
     if is_first:
         new = (VnodeId("v0"), Position(0))

@@ -80,6 +80,7 @@ class RunStep(NamedTuple):
 
     def _candidates(self, messages: Tasks) -> list[int]:
         """Return the indices of the messages among which this step's number `message` counts."""
+        # `tag_messages` has labelled each message of this act with these words.
         words = str(RunStep(self.act))
         return [
             index
@@ -145,6 +146,7 @@ class OrderedSpace(OpenSpace):
         """Add the verdicts that `find` returns to those of the run's transitions."""
         met, self._also_broken, self._harms = find(without)
         self._find, self._without = find, without
+        # Follow the run. A state has one move, whose second item is the next state.
         states = [self.first]
         while len(states) < len(met) and (found := super().moves(states[-1])):
             states.append(found[0][1])
@@ -189,6 +191,7 @@ class OrderedSpace(OpenSpace):
         return [Option(MESSAGE, self.stepper.intern_work(task), left)]
 
     def _audit_for_state(self, node: Node) -> Audit:
+        # The frontends come first in a state, and the audit does not depend on them.
         seen: Sequence[Any] = self.stepper.decode_state(node)[-4:]
         control, disks, around, callers = seen
         setup, used = self.stepper.setup, Used(())

@@ -1,4 +1,9 @@
-"""The script acts of producers, with `produce_plan` and messages or the blocking `produce`."""
+"""The script acts of producers, with `produce_plan` and messages or the blocking `produce`.
+
+`@act` declares a script line (`F` is any frontend), its kind, and the lines that it offers. A
+`@message` is a later step, which `cluster.then` queues. An `@arrival` is one that runs even if its
+sender has restarted.
+"""
 
 from collections.abc import Iterator
 from itertools import product
@@ -79,6 +84,7 @@ def _produce_lines(now: Situation, ending: str = "") -> Lines:
         for topic, keys in product(now.open_topics, BATCHES):
             yield f"F produces {now.new_records(keys)}{topic_suffix(topic, 'to')}{ending}"
         return
+    # A record's name is its frontend's next unused letter, followed by its key.
     for name, letters, made in zip(now.setup.frontends, LETTERS, now.used.records, strict=False):
         if made < len(letters):
             yield from (f"{name} produces {letters[made]}{it.key_start}" for _, it in now.active)
@@ -210,6 +216,7 @@ def _append_and_forward(cluster: Cluster, request: Request | None, sent: Dispatc
         return reply
     followers = [each for each in sent.replica_set if each != sent.primary]
     if request is not None:
+        # Under the batch's first offset, count its holders (the primary) and the awaited followers.
         tally = cluster.callers.appends.set((sent.segment_id, before.end), (1, len(followers)))
         cluster.set_callers(appends=tally)
     for each in followers:

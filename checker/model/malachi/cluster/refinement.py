@@ -2,6 +2,9 @@
 
 The proof shows that for a few neighbouring segments. Here it is checked on listings of any length.
 Whether a request covers an expiry is left to the promises.
+
+A frontend's *horizon* in a range is the newest segment that it lists, and the offset below which it
+takes records for durable (`mark`).
 """
 
 from collections.abc import Iterator
@@ -49,6 +52,7 @@ def abstract_steps(it: Judged, cluster: Cluster) -> Iterator[Formula]:
 
 def _is_horizon_step(it: Turned, range_id: RangeId, cluster: Cluster) -> Formula:
     """Return whether a call changes a range's horizon as allowed. True if the range is gone."""
+    # `it` is the frontend before and after the call. First try without relying on the copies.
     old, new = (_horizon_of(each, range_id) for each in it)
     if abstract_log.moves_horizon(old, new, new.newest, is_committed=False):
         return True
@@ -77,6 +81,7 @@ def _committed_end(cluster: Cluster, segment_id: SegmentId, segment: Segment) ->
     """Return the end that a majority of a head's replicas reached before they were fenced."""
     logs = map(cluster.copies(segment_id).get, segment.replica_set)
     ends = sorted(segment.start_offset if it is None else (it.latch or it).end for it in logs)
+    # The lower median: this replica and those after it are a majority.
     return ends[(len(ends) - 1) // 2] if ends else segment.start_offset
 
 

@@ -1,4 +1,9 @@
-"""The script acts that bring a frontend up to date: refreshes, recoveries and restarts."""
+"""The script acts that bring a frontend up to date: refreshes, recoveries and restarts.
+
+A refresh replaces the frontend's view, and a recovery asks the brokers where its ranges end. `@act`
+takes the script line, with `F` for a frontend, and the act's kind. `cluster.then(f, *args)` queues
+`f(cluster, *args)` as the act's next step.
+"""
 
 from collections.abc import Collection
 from itertools import count
@@ -132,6 +137,7 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
     else:
         is_one = is_recovering and not _recovers_apart(cluster)
         cluster.detail(f"{name} installs what it read{', and recovers' if is_one else ''}")
+        # The rules say which other reads may still be installed. The rest get None as their read.
         begun = tuple(each.read for each in refreshes[name] if each.read is not None)
         place = next(at for at, each in enumerate(begun) if each is own.read)
         kept = rules.still_to_install(begun, place)
@@ -225,6 +231,7 @@ def restart(cluster: Cluster) -> None:
     for who, _, request in callers.held:
         if who == name:
             cluster.report(facts.Refused(request.records, "restarted", is_overlapped=True))
+    # Each entry, or each key of `doubts`, begins with the name of its frontend.
     cluster.set_callers(
         held=tuple(each for each in callers.held if each[0] != name),
         refreshes=without(callers.refreshes, name),
@@ -356,6 +363,7 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
 
 def _send_tail_to_followers(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
     """[REP-21] Let a primary send its last records to followers that must confirm its end."""
+    # The rule is None while that repair is off.
     if (rule := cluster.rules.followers_behind) is not None:
         primary = segment.replica_set[0]
         for each in rule(segment, _replica_ends(cluster, segment_id, segment)):

@@ -27,6 +27,7 @@ def _retention_lines(now: Situation) -> Lines:
     sizes = ["more than 0 records", "more than 1 record", "more than 3 records"]
     ages = [f"older than {each * now.setup.window}" for each in (0, 1, 3)]
     every_limit = [*sizes, *ages, f"{ages[1]} or {sizes[2]}"]
+    # `either` takes its first argument in a search, and its second in a random run.
     for limit in now.either(sizes[: min(2, len(now.sealed))], every_limit):
         yield f"F expires what is {limit}"
     yield from now.either((), [f"F finds what is {limit}" for limit in (sizes[1], ages[1])])
@@ -53,6 +54,7 @@ def expire(
     stored = _stored_segments(cluster)
     if cluster.setup.has_instant_delivery:
         sweep_disks(cluster, stored, cluster.control, frozenset())
+    # Against empty metadata every copy is an orphan, so this tests whether the rules sweep any.
     elif cluster.rules.orphans(Metadata(), stored):
         cluster.then(sweep_reads_the_log, stored)
     cluster.send(apply_retention, policy, verb == "expires")
@@ -60,6 +62,7 @@ def expire(
 
 def _stored_segments(cluster: Cluster) -> tuple[SegmentId, ...]:
     """Return the segments of which some broker has a copy that is not deleted yet."""
+    # A deletion may leave a fence behind. A copy is deleted if deleting it again changes nothing.
     remove, disks = cluster.rules.remove, sorted(cluster.disks.items())
     return tuple(each for each, copies in disks if any(remove(it) != it for it in copies.values()))
 

@@ -1,4 +1,9 @@
-"""The script acts that close segments: rolls by size and age, splits, merges, and timeouts."""
+"""The script acts that close segments: rolls by size and age, splits, merges, and timeouts.
+
+`@act` takes the regex of a script line (`F` is a frontend), its kind, and the lines possible now. A
+*window* is the timeout of a fence. `write_back(cluster, tails, f, *args)` copies a fenced segment's
+last records to replicas that lack them, if the rules require it, and then calls `f`.
+"""
 
 from itertools import combinations
 
@@ -134,6 +139,7 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
     old = coordinating.age_rolls(vnodes.merged(cluster.control), limits | {name: limit}, now)
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
     cluster.report(facts.Swept(name, Millis(now - limit)))
+    # A range has one pending roll at most. Heads behind an earlier roll are left to `sweep_again`.
     owed = cluster.front.rolling
     if left := {it for it, _ in old if it.range_id in owed and owed[it.range_id].segment_id < it}:
         cluster.set_callers(unswept=cluster.callers.unswept | {(cluster.name, it) for it in left})

@@ -69,6 +69,8 @@ def parse_task(line: str, *, is_atomic: bool) -> Task:
         if said and (found := pattern.fullmatch(act)):
             at = pattern.groupindex.get("front")
             given = tuple(each for place, each in enumerate(found.groups(), 1) if place != at)
+            # The function's name, its frontend and arguments, the line's text, whether it is
+            # atomic, the requested faults, and whether it must be refused.
             return Task(
                 name,
                 "f1" if at is None else found[at],

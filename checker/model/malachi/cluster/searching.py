@@ -2,6 +2,10 @@
 
 It finds the same states, counts and counterexamples as the general search. It is faster because it
 builds no labels, and caches the steps of the cluster and of the observer separately.
+
+A `State` is (remaining work, cluster, observer's history), so `state[1].numbers[PLANE]` is the
+interned number of its control plane. A `Move` is (step index, next state, verdict, task, result).
+That verdict comes from the invariants of harm, which judge what clients are told.
 """
 
 from collections import Counter
@@ -160,6 +164,7 @@ class ClusterSearch:
 
     def _plane_verdicts(self, place: int, *numbers: int) -> Verdicts:
         """Return the verdicts of the step invariants that read only the control plane."""
+        # `place` is the step's index, and `numbers` are the control plane before and after it.
         step = self.model.steps[place]
         watched = ({WATCHED: self.space.stepper.values[each]} for each in numbers)
         given: Any = (step, *watched)
@@ -168,6 +173,7 @@ class ClusterSearch:
             for _, invariant in self.tables.step_invariants(place)
             if not invariant.together
         ]
+        # The broken invariants, those whose precondition is met, and the known findings that show.
         return Verdicts(
             frozenset(
                 invariant.name
@@ -189,6 +195,7 @@ class ClusterSearch:
 
     def _progress(self, seconds: float) -> Progress:
         moves, runs = self._cases.total(), self.space.stepper.runs
+        # The depth, and the numbers of states, of transitions and of states in the current layer.
         far = len(self.starts) - 1, len(self.parents), moves, len(self.layer)
         return Progress(self.model.name, *far, runs, moves, min(runs, moves), seconds)
 
@@ -201,6 +208,7 @@ class ClusterSearch:
         for (step, verdicts), times in counts.items():
             tables.record_verdicts(step, verdicts, times)
         tables.rule_calls = self.space.stepper.runs
+        # The last layer of a finished search is empty, and does not count.
         depth = len(self.starts) - 1 - (not self.layer)
         tally = SearchSize(len(self.parents), self._cases.total(), depth, self.starts)
         return finish_and_report(
@@ -215,6 +223,8 @@ class ClusterSearch:
 
     def _trace(self) -> Trace | None:
         """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
+        # The earliest violation of a state invariant, as (index in `_planes`, index of the
+        # invariant). `_violation` is the earliest of a step invariant. The one reached first wins.
         found = min(
             ((at, invariant) for invariant, at in self.evaluation.violations.items()), default=None
         )

@@ -139,6 +139,8 @@ class Situation:
 
     def new_records(self, keys: str) -> str:
         """Return an unused record name like `baa0` for each character of `keys`, up to 26."""
+        # The prefix is the number of produces in base 23, which leaves x, y and z to the audit. The
+        # next letter is the record's index in its batch.
         number, prefix = sum(self.used.records), ""
         while number or not prefix[1:]:
             number, digit = divmod(number, 23)

@@ -89,6 +89,8 @@ class Space(ABC):
     def moves(self, state: State, step: int | None = None) -> list[Move]:
         """Return every transition out of a state, or only those of the step with index `step`."""
         agenda, node, notes = state
+        # Each lookup below tries a cache first. `after` is the cluster after the task, `noted` the
+        # observer's history, and `left` the remaining agenda.
         effects, judged, stepper = node.effects, notes.after, self.stepper
         found: list[Move] = []
         for option in self.options(agenda, node):
@@ -114,6 +116,7 @@ class Space(ABC):
 
     def state_of(self, values: Sequence[Hashable]) -> State:
         """Build a state from the values of its components, given in the order of `names`."""
+        # `values` holds the agenda's `own` variables, then the cluster's, and last the history.
         stepper, own = self.stepper, self._own
         node = stepper.encode_state(values[own:-1])
         return self.intern_agenda(tuple(values[:own])), node, stepper.encode_history(values[-1])  # type: ignore[arg-type] # the last value is the history
@@ -138,5 +141,6 @@ class Space(ABC):
         """Return the acts and messages that a transition runs, each with the point of its fault."""
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
+        # A faulty task has one result for each point of a fault, in the order of those points.
         dones = [each for _, each in self.stepper.run_task(state[1], option.work)]
         return [(option.work.task, dones.index(done) + 1 if option.work.is_faulty else None)]  # type: ignore[arg-type] # an option has its `done`

@@ -100,6 +100,7 @@ class Sent:
         """Return the tasks, marking as stale each message whose frontend restarted in this step."""
         if not self.restarted:
             return tasks
+        # In a search, a message has incarnation 0 until it is stale. Other tasks have None.
         return tuple(
             each._replace(incarnation=STALE)
             if each.incarnation == 0 and each.front in self.restarted
@@ -194,6 +195,10 @@ class _Variables(dict[int, Any]):
     reads: Reads
 
     def __missing__(self, at: int) -> Any:  # noqa: ANN401 - of any variable
+        # `Cluster` indexes this like its list of variables: the frontends from 0, and from the end
+        # the control plane (-4), the disks (-3), `SURROUNDINGS` (-2) and `CALLERS` (-1). Load a
+        # variable on its first use. The last two get a proxy that records each field's read
+        # separately, so that a memoised result depends only on the fields that the task used.
         if at in {SURROUNDINGS, CALLERS}:
             value = Fields(self.reads, OF_SURROUNDINGS if at == SURROUNDINGS else OF_CALLERS)
         else:
@@ -203,6 +208,9 @@ class _Variables(dict[int, Any]):
 
     def position_of(self, at: int) -> int:
         """Return the position in `Node.numbers` of the state variable with index `at`."""
+        # The frontends (from 0) follow the first `FIELDS` numbers. The control plane (-4) and the
+        # disks (-3) are the last two numbers, so subtracting `SURROUNDINGS` (-2) gives their place
+        # from the end.
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
     def changes(self) -> Changes:
@@ -255,6 +263,8 @@ class Stepper:
         self.runs = 0
         """The number of acts and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
+        # A flat history has the fields `OF_HISTORY`, then the fields `OF_EXPOSURE` of each
+        # frontend.
         self._of_history = _positions_by_name(OF_HISTORY, 0)
         self._of_exposures = {
             name: _positions_by_name(OF_EXPOSURE, len(OF_HISTORY) + at * len(OF_EXPOSURE))
@@ -283,6 +293,7 @@ class Stepper:
 
     def encode_state(self, variables: Sequence[Any]) -> Node:
         """Encode a cluster state, without the observer's history, as a shared `Node`."""
+        # `variables` ends with the surroundings and the callers, which are stored field by field.
         around = [getattr(variables[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
         callers = [getattr(variables[CALLERS], name) for name in OF_CALLERS]
         return self._intern_node(
@@ -375,6 +386,8 @@ class Stepper:
         self, work: Work, now: list[int], fault_at: int | None, scripted: tuple[str, ...]
     ) -> Done:
         """Run an act and all its messages, updating `now`, and return the merged result."""
+        # A stack of tasks: the act itself, or (sent messages, index of one of them). `fault_at`
+        # counts across all of them, so each task that it passes reduces it by its own `chances`.
         pending: list[tuple[Work | Sent, int]] = [(work, 0)]
         pieces: list[Done] = []
         while pending:
@@ -462,6 +475,8 @@ class Stepper:
         without trace phrases and trailing `Acting`.
         """
         kept = [each for each in facts if type(each) is not str]
+        # `Acting` only says which frontend the next facts are about, so it means nothing at the
+        # end.
         while kept and type(kept[-1]) is Acting:
             kept.pop()
         return self._intern(ReportedFacts, tuple(kept), is_wrong)  # type: ignore[no-any-return] # it returns the given kind
@@ -472,6 +487,7 @@ class Stepper:
         """Let the observer process a step's facts; return its new history and the verdict."""
         found = notes.after.get(told)
         if found is None:
+            # `plain` is the ready-made verdict for the usual case that nothing is broken.
             changes, broken, met, plain = look_up_memo(told.tree, notes.numbers) or self._observe(
                 notes, told
             )

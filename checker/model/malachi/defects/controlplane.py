@@ -1,4 +1,8 @@
-"""Defects in the control plane, and in how a frontend applies the control plane's answers."""
+"""Defects in the control plane, and in how a frontend applies the control plane's answers.
+
+Each defect runs in place of the function `rule`, and gets that function as its first argument. In
+`scope`, it violates `invariant` after `steps` steps. Any further keyword replaces one more rule.
+"""
 
 from collections.abc import Callable
 
@@ -148,6 +152,7 @@ def expired_id_taken(_: object, view: View, request: Command) -> Answered:
     """[RNG-16] The control plane registers a segment with a lower id than those that the range
     lists.
     """
+    # This scope's own `command` rule adds the check of the id. The plain command lacks it.
     return vnodes.command(view, request, NOW)
 
 
@@ -177,6 +182,7 @@ def bring_newest_view(_: object, newest: View, *_given: object) -> View:
 )
 def commit_lost(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-24] The control plane answers ok to a commit, but does not store the position."""
+    # `view` is the state before the command, so returning it discards the commit.
     answered, reply = original(view, request)
     return (view if isinstance(request, CommitOffset) else answered), reply
 
@@ -229,6 +235,7 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
         return answered, reply
     topic = (request.range_id if isinstance(request, SplitRange) else request.first).topic
     metadata = metadata_of(view, topic)
+    # Repeat the refused command with all segments hidden, so that it succeeds. Then put them back.
     emptied = with_metadata(view, topic, replace(metadata, segments=Map()))
     retired, reply = original(emptied, request)
     after = replace(metadata_of(retired, topic), segments=metadata.segments)
@@ -245,6 +252,7 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
 )
 def split_before_fence(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane splits a range before its active segment is fenced."""
+    # `always_due` makes the frontend ask before it fences, and here the control plane agrees.
     return split_under_a_head(original, view, request)
 
 
@@ -258,6 +266,8 @@ def split_before_fence(original: Answering, view: View, request: Command) -> Ans
 )
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
     """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""
+    # `is_first_parent_ready` makes the frontend ask for the merge while the second parent still has
+    # an active segment. The control plane would refuse that, so its check is removed too.
     return split_under_a_head(original, view, request)
 
 
@@ -405,4 +415,6 @@ def refused_applied_locally(
 )
 def own_view_comes_back(_: object, *given: object) -> View:
     """[RNG-43] A command's answer carries the frontend's own view, not the control plane's."""
+    # `bring` chooses the view that comes with a reply. `given` holds the control plane's view, the
+    # frontend's view, the command and the reply.
     return view_with_own_command(*given)  # type: ignore[arg-type] # as bring is called

@@ -1,4 +1,8 @@
-"""Defects in how a frontend plans batches, handles their answers, and places new segments."""
+"""Defects in how a frontend plans batches, handles their answers, and places new segments.
+
+A defect's first argument is the correct `rule` that it replaces. `steps` is the length of its
+shortest counterexample.
+"""
 
 from collections.abc import Callable, Iterable
 from functools import wraps
@@ -42,6 +46,8 @@ def offset_mismatch_fails(
     original: Callable[..., tuple[Frontend, bool]], front: Frontend, sent: Dispatch, last: Offset
 ) -> tuple[Frontend, bool]:
     """[PRD-31] A batch fails if it is stored at other offsets than the frontend expected."""
+    # The flag says whether to acknowledge. `last` is the batch's last offset according to the
+    # primary, and `sent.last` is the one that the frontend planned.
     return original(front, sent, last)[0], last == sent.last
 
 
@@ -117,6 +123,7 @@ def offsets_given_back(_: object, front: Frontend, range_id: RangeId, count: Cou
 )
 def own_refusal_handed_on(_: object, _is_own: bool, _is_again: bool) -> bool:
     """[PRD-29] A batch refused because of the frontend's own fence fails, and is not retried."""
+    # The correct rule returns True the first time that the frontend's own fence refuses a batch.
     return False
 
 
@@ -240,6 +247,7 @@ def key_hashed_elsewhere(options: Options) -> Options:
 @options_defect
 def brokers_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend places new segments on the brokers that it knew at its start."""
+    # These are the options with which the frontends of the scope `policy` start.
     return replace(options, brokers=COMMANDED["policy"].options.brokers)
 
 
@@ -253,6 +261,7 @@ def brokers_as_opened(options: Options) -> Options:
 @options_defect
 def racks_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend spreads replicas by the broker attributes that it knew at its start."""
+    # Go back to the initial racks of the scope `policy`, whatever the frontend has heard since.
     return replace(options, broker_attributes=COMMANDED["policy"].options.broker_attributes)
 
 
@@ -306,6 +315,7 @@ def policy_ignored(
     plan: Planning, front: Frontend, topic: TopicName, records: Records, tell: object, *_: object
 ) -> Plan:
     """[PLC-14] A frontend ignores the topic's own placement policy."""
+    # The last argument, the function that looks up a topic's policy, is not passed on.
     return plan(front, topic, records, tell)
 
 

@@ -1,4 +1,9 @@
-"""Defects in how a frontend reads records: single reads, consumers' pages and histories."""
+"""Defects in how a frontend reads records: single reads, consumers' pages and histories.
+
+A consumer of a range reads its ancestors first. A `Cursor` holds `source`, an index into that list
+of ranges, and an offset there. Most defects call the correct function, `original`, with an altered
+frontend, or alter the page that it returns.
+"""
 
 from collections.abc import Callable
 from functools import wraps
@@ -192,6 +197,7 @@ def store_read_defect(change: Callable[[Frontend, Count, Stores, StoreRead], Rea
 @store_read_defect
 def no_clamp(_front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-6] A read asks a sealed segment for records beyond its recorded length."""
+    # The frontend had lowered `read.at_most` to stop at the sealed end. `most` is a whole page.
     return stores(*read._replace(at_most=most))
 
 
@@ -331,6 +337,7 @@ def empty_page_loops(
     page = original(front, range_id, cursor, most, read_and_record)
     if isinstance(page, Refusal):
         return page
+    # If the page or any store's reply was empty, return the cursor of the request.
     is_empty = not page.records and page.cursor != DONE
     return HistoryPage((), cursor) if is_empty or Records(()) in found else page
 

@@ -1,4 +1,9 @@
-"""Defects in refreshes of the view, in the journal, and in recoveries, restarts and heals."""
+"""Defects in refreshes of the view, in the journal, and in recoveries, restarts and heals.
+
+A refresh reads the control plane and then `install`s the result as the frontend's view. It then
+replays the journal: the frontend's own recent commands, which the read may have missed. Each defect
+gets the correct `rule` as its first argument.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -50,6 +55,7 @@ def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
     """[RFR-36] A refresh keeps an expired segment as the active one, although the view lists a
     later segment.
     """
+    # This hides such cached segments from `original`, and puts them back afterwards.
     return freedoms.keep_unlisted_heads(original, front)
 
 
@@ -132,6 +138,7 @@ def replay_writes(
 )
 def replay_last_wins(original: Moving, front: Frontend, commands: Iterable[Command]) -> Frontend:
     """[RFR-10] A commit that a refresh replays overwrites a group's higher position."""
+    # This applies each command as it is. The correct replay keeps the higher of two positions.
     return trial_fixes.replayed_as_it_is(original, front, commands)
 
 
@@ -140,6 +147,8 @@ def blank_vnode_installed(
     original: Moving, front: Frontend, view: View, _unread: Iterable[VnodeId] = ()
 ) -> Frontend:
     """[RFR-2] A refresh treats a vnode (metadata shard) that did not answer as empty."""
+    # A silent vnode is empty in `view`. `original` keeps its old data only if it is listed as
+    # unread.
     return original(front, view, ())
 
 
@@ -207,12 +216,14 @@ def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> 
 @change(rule="install", scope="renewing", invariant="f2_leaves_a_stale_head_at_last")
 def read_thrown_away(original: Moving, front: Frontend, view: View) -> Frontend:
     """A refresh keeps the old view as long as the frontend caches an active segment."""
+    # `take_journal(front)[1]` is the frontend with an empty journal and its old view.
     return refreshing.take_journal(front)[1] if front.heads else original(front, view)
 
 
 @change(rule="install", scope="split-again", invariant="a_refused_reshape_can_be_tried_again")
 def read_never(_: object, front: Frontend, _view: View) -> Frontend:
     """A frontend reads the control plane, but never updates its view with the result."""
+    # Only empty the journal: `take_journal` returns its commands and the frontend without them.
     return refreshing.take_journal(front)[1]
 
 
@@ -227,6 +238,8 @@ def older_read_installed(
     _: object, begun: tuple[PendingRead, ...], place: int
 ) -> tuple[PendingRead, ...]:
     """[RFR-4] An older read of the control plane replaces the view from a newer read."""
+    # `begun` holds the pending reads, oldest first, and the one at `place` was just installed. The
+    # correct rule also drops those before it.
     return begun[:place] + begun[place + 1 :]
 
 
@@ -337,6 +350,7 @@ def probe_failure_takes_range(
 )
 def plan_taken_for_an_end(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-35] A frontend trusts a range's end that it only guessed from an unanswered batch."""
+    # This clears `front.guessed`, the ranges whose counter is a guess, before it calls `original`.
     seeded: Frontend = freedoms.treat_guess_as_end(original, front, *given)
     return seeded
 
@@ -407,4 +421,5 @@ def heal_stops_at_an_error(
     original: Commanding, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Commanded:
     """[HEA-1] After one command fails, a heal sends no more, not even for other segments."""
+    # This passes the commands to `original` one at a time, and returns at the first failure.
     return move_behind_own_seal(original, front, commands, tell)

@@ -1,4 +1,9 @@
-"""Defects in how a frontend closes a segment: in rolls, fences and seals."""
+"""Defects in how a frontend closes a segment: in rolls, fences and seals.
+
+A frontend keeps, by range, its cached active segment (`heads`), its offset counter (`offsets`), its
+pending roll (`rolling`) and the fence that it awaits (`fencing`). A defect gets the correct `rule`
+as its first argument, and `steps` is the length of its shortest counterexample.
+"""
 
 from collections.abc import Callable, Iterable
 
@@ -71,6 +76,7 @@ def split_fences_cache(_: object, front: Frontend, range_id: RangeId) -> Roll | 
 )
 def roll_without_fence(_: object, front: Frontend, roll: Roll) -> tuple[Offset, ByteSize]:
     """[ROL-36] A pending roll is sealed at the frontend's counter, and no fence is sent."""
+    # The correct rule returns None, so a fence is sent. An end and a size stand in for its answer.
     head = front.heads.get(roll.range_id)
     return counter_of(front, roll.range_id), ByteSize(0) if head is None else head.bytes
 
@@ -132,6 +138,7 @@ def seal_keeps_max_and_nobody_refuses(
     original: Recording, front: Frontend, roll: Roll, *given: object
 ) -> Recorded:
     """A seal never lowers the offset counter, and the control plane accepts any start offset."""
+    # The control plane's half of this defect is `command=registers_anywhere`, above.
     return seal_keeps_max(original, front, roll, *given)
 
 
@@ -233,6 +240,7 @@ def roll_of_an_expired_segment_stays(
     """[ROL-28] A roll stays pending after its seal is answered with `no_such_segment`."""
     if is_sealed_in(listing_in(front.view, roll.range_id), roll.segment_id):
         return original(front, roll, *given)
+    # This skips `record_fence`, and so also its handling of `no_such_segment`.
     return late_answer_seals(original, front, roll, *given)
 
 
@@ -245,6 +253,7 @@ def roll_of_an_expired_segment_stays(
 )
 def late_answer_seals(_: object, *given: object) -> Recorded:
     """[ROL-26] A late answer to a fence seals a segment that the view already lists as sealed."""
+    # `record_fence` looks at the view first. `record_seal` always sends the seal.
     return rolling.record_seal(*given)  # type: ignore[arg-type] # as record_fence is called
 
 
@@ -270,6 +279,7 @@ def stale_refusal_counts(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
     """A frontend raises its offset counter when an older segment refuses a batch."""
+    # `original` returns the very same frontend if it ignores the refusal as outdated.
     seated: Frontend = original(front, range_id, segment_id, end)
     if seated is not front:
         return seated
@@ -318,6 +328,7 @@ def refusal_ends_a_recovery(
 )
 def refusal_not_told(_: object, front: Frontend, *_given: object) -> Frontend:
     """[PRD-34] A fenced segment's refusal of a batch reaches the client, but not the frontend."""
+    # `forget_sealed` would drop the cached segment and set the counter to the fenced end.
     return front
 
 
@@ -371,6 +382,7 @@ def requests_move_the_counter(original: Moving, front: Frontend, segments: Liste
 @defect("D43", rule="fences_to_send", scope="roll", steps=2, invariant="a_sent_fence_is_marked")
 def fence_per_produce(original: Sending, front: Frontend, *given: object) -> Fenced:
     """[ROL-18] A frontend does not record that it has sent a fence."""
+    # `original` returns the frontend with the fences marked as sent, and the rolls to fence.
     return front, original(front, *given)[1]
 
 
@@ -426,6 +438,7 @@ def wait_unbounded(
     original: Awaiting, front: Frontend, range_id: RangeId, head: SegmentId, now: Millis, _: Millis
 ) -> bool:
     """[ROL-19, ROL-42] A frontend waits for a fence's answer without any timeout."""
+    # The last argument is the timeout.
     return original(front, range_id, head, now, Millis(2**40))
 
 
@@ -454,4 +467,5 @@ def roll_forgotten_with_its_fence(_: object, front: Frontend, roll: Roll) -> Fro
 @defect("D139", rule="is_let_go", scope="holding", steps=8, invariant="no_batch_is_held_for_ever")
 def held_for_ever(_: object, _is_waiting: bool, _is_recorded: bool) -> bool:
     """A caller holds a refused batch until the fence's answer comes, without any timeout."""
+    # `is_let_go` decides whether to stop waiting, and fail the batch.
     return False

@@ -1,4 +1,8 @@
-"""Defects in the storage brokers, and in the coordinators that fail over, heal and expire."""
+"""Defects in the storage brokers, and in the coordinators that fail over, heal and expire.
+
+Each defect replaces the function `rule`, and gets it as its first argument. A rule named `may_...`
+is a safety check, which a defect disables by returning True. A log's `latch` records its fence.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
@@ -152,6 +156,7 @@ def minority_is_served(
     *given: object,
 ) -> ReadReply:
     """[RDG-37] A primary that should serve only what a majority holds counts too few replicas."""
+    # `original` serves what a majority of the given replicas holds: here, of one in place of three.
     return original(held, replica_set[: len(replica_set) // 2], *given)
 
 
@@ -300,6 +305,7 @@ def healed_before_copied(*_: object) -> bool:
 @defect("D136", rule="healed_set", scope="healing", steps=10, invariant=AT_THE_HEAD)
 def short_copy_leads(_: object, healed: Healing) -> tuple[Broker, ...]:
     """A heal keeps the order of the replicas, so an incomplete copy may become the primary."""
+    # The surviving replicas in their old order, then the new one. The first is the primary.
     return in_set_order(healed)
 
 
@@ -313,6 +319,7 @@ def short_copy_leads(_: object, healed: Healing) -> tuple[Broker, ...]:
 )
 def active_segment_expires(_: object, metadata: Metadata, *_given: object) -> tuple[SegmentId, ...]:
     """[HEA-21] Retention also removes active segments, and the control plane allows it."""
+    # Every listed segment counts as expired. `head_removed`, above, lets the removal succeed.
     return tuple(sorted(metadata.segments))
 
 
@@ -359,4 +366,5 @@ def dead_follower_fails_over(
         for broker in segment.replica_set
         if broker not in live
     }
+    # One failed copy is enough for a failover, so pass each stopped broker's copy as failed.
     return original(metadata, live, {*failed, *down})

@@ -112,6 +112,7 @@ def recommended_option(bug: Bug, results: Results) -> FixOption | None:
         return not result.harms and bool(closed or not left)
 
     def repairs_in(option: FixOption) -> int:
+        # A local fix has the name of its bug, so the other changes are repairs.
         return len(option.with_prerequisites.difference(BUGS))
 
     safe = [option for option in options_of(bug) if option.changes and is_safe_and_useful(option)]

@@ -56,6 +56,7 @@ class Side:
 
     def _perform(self, state: State, line: str) -> tuple[Node, Done]:
         work = self._stepper.intern_work(parse_task(line, is_atomic=True))
+        # No fault is chosen freely, so there is exactly one (next state, result).
         return self._stepper.run_task(state.node, work)[0]
 
     def after(self, state: State, *lines: str, is_audit: bool = False) -> State:
@@ -68,6 +69,7 @@ class Side:
 
     def situation(self, state: State, produces: int = 0) -> Situation:
         """Return what the acts see of a state, after at most so many produces."""
+        # A state has the frontends first, and then these four variables.
         shared: Sequence[Any] = self._stepper.decode_state(state.node)[-4:]
         control, disks, around, callers = shared
         used = Used((produces,) * self.script.frontends)

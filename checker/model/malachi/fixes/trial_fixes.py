@@ -364,6 +364,7 @@ def positions_dropped(
     now, reply = original(view, request)
     if not isinstance(request, CreateTopic) or isinstance(reply, Refusal):
         return now, reply
+    # `committed` is keyed by (group, topic).
     shards = {
         vnode: replace(
             one,
@@ -378,6 +379,7 @@ def positions_dropped(
 
 def ids_go_on(original: Callable[[View, int], View], view: View, bits: int) -> View:
     """[RNG-8] When a topic is deleted and created again, give its range an id not used before."""
+    # This scope has one vnode and one topic, which `original` creates again with a single range.
     ((topic, before),) = (each for one in view.vnodes.values() for each in one.topics.items())
     made = original(view, bits)
     metadata = metadata_of(made, topic)

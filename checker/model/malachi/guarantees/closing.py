@@ -1,4 +1,10 @@
-"""Judges when segments are closed, and when retention removes them."""
+"""Judges when segments are closed, and when retention removes them.
+
+In the observer's history, `closed_by` holds the deadline of each expected seal (None until the
+cluster settles), and `forgotten` the segments whose seal is allowed but not required. A (sender,
+segment) is in `fencing` while its fence travels, and then in `closing` until the answer is
+recorded. `exposure` is what the acting frontend has been told, and `expose` updates it.
+"""
 
 from collections.abc import Iterable
 
@@ -40,6 +46,7 @@ def on_swept(observer: Observation, fact: facts.Swept) -> None:
     old = {it for it in opened if it.range_id.topic == fact.topic and opened[it] <= fact.opened_by}
     for segment_id in old:
         require_seal(observer, segment_id)
+    # Only `on_sent` needs the pending rolls (`owed`), and only if segments also roll by size.
     if observer.configuration.options.segment_max_bytes < DEFAULT_SEGMENT_MAX_BYTES:
         heads = {each.range_id: each for each in sorted(opened)}.values()
         observer.expose(observer.name, owed=observer.exposure.owed | old.intersection(heads))
@@ -104,8 +111,10 @@ def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
     history, stored = observer.history, dict(fact.stored)
     sizes = {each: size_of(records) for each, records in stored.items()}
     is_late = fact.is_overlapped or BACKLOG.applies(observer, observer.name)
+    # `covered` holds the records that may be removed. `skew` is the most that two clocks differed.
     covered, skew = history.covered, Millis(history.skews[1] - history.skews[0])
     for segment_id in filter(history.written_at.__contains__, stored):
+        # Retention keeps the newest bytes, so a segment counts with the closed ones after it.
         later = (
             each
             for each in stored

@@ -1,4 +1,8 @@
-"""Judges the pages that consumers get."""
+"""Judges the pages that consumers get.
+
+A record is *promised* once it was acknowledged or delivered, and *due* at a frontend that has heard
+enough to have to deliver it. A *skip* is a page's report of offsets that it has passed over.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -88,6 +92,8 @@ def mark_duplicates(
     observer: Observation, records: Iterable[Record], mark: Bookmark
 ) -> Iterator[Record]:
     """Yield the records, marking those that the network duplicated so that they count as new."""
+    # The history has a duplicate under its value plus the suffix `DUPLICATE`. Each excuses one
+    # delivery at its offset, unless the consumer's earlier records (`mark`) already include it.
     written = observer.history.written | observer.history.deleted
     duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
     if duplicates:

@@ -2,6 +2,9 @@
 
 Each follows from what the environment did, and never from a result of the rules. Safety has none,
 and all of them end when liveness is required. `docs/reference/promises.md` shows the table.
+
+A frontend's *exposure* is what it has been told, and `expose` updates it. Its field `unexcused`
+holds the records of pending produces that have no reason to fail yet.
 """
 
 from collections.abc import Callable, Iterable
@@ -49,6 +52,7 @@ def _may_be_stale(observer: Observation, name: str) -> bool:
 
 def _has_heard_an_end(observer: Observation, name: str, range_id: RangeId) -> bool:
     told = observer.exposures[name]
+    # `old_ends` are those that came from a closed segment, or that no majority confirmed.
     return range_id in told.ends or range_id in told.old_ends
 
 
@@ -161,6 +165,7 @@ def on_changed(observer: Observation, fact: facts.Changed) -> None:
 
 def on_settled(observer: Observation, fact: facts.Settled) -> None:
     """Stop excusing failures by past faults, forget pending fences, and make all seals due now."""
+    # `closed_by` holds the deadline of each expected seal, which is None until now.
     closed_by = observer.history.closed_by
     now = {each: fact.now for each, time in closed_by.items() if time is None}
     observer.update(closed_by=closed_by.update(now), is_disturbed=False)

@@ -529,6 +529,7 @@ def settings_of(commit: CommitOffset) -> dict[Setting, Hashable]:
 
 def size_of(records: tuple[Record, ...]) -> int:
     """Return the encoded size of records in bytes (PRD-1), computed without the reference."""
+    # A record has 39 bytes of fixed overhead, and each header has 8.
     return sum(
         39 + len(each.key or b"") + len(each.value) + sum(8 + len(k + v) for k, v in each.headers)
         for each in records

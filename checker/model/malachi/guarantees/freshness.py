@@ -1,4 +1,9 @@
-"""Follows what each frontend has heard, and so which records it owes its consumers."""
+"""Follows what each frontend has heard, and so which records it owes its consumers.
+
+A record is `promised` once a client knows of it. At a frontend, a refresh makes it `listed`, and
+the next recovery makes it `due`: the frontend must then deliver it. The last two are fields of the
+frontend's *exposure*, which `observer.expose` updates.
+"""
 
 from collections.abc import Iterable
 
@@ -19,6 +24,7 @@ def on_read_began(observer: Observation, fact: facts.ReadBegan) -> None:
     promised, confirmed = history.promised - history.expired - told.due, history.confirmed
     if fact.unread:
         promised = frozenset(one for one in promised if one.range_id.topic not in fact.unread)
+        # `confirmed` maps each (topic, setting) to its latest confirmed version.
         confirmed = Map(pair for pair in confirmed.items() if pair[0][0] not in fact.unread)
     reading = Reading(promised, confirmed, fact.unread is not None and told.is_behind)
     observer.expose(observer.name, reads=told.reads.set(fact.number, reading))

@@ -55,6 +55,7 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     """Note that records are now promised and due, and give the invariants the producer's answer."""
+    # The empty string means no error. `told` is what this frontend has heard so far.
     observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
@@ -62,11 +63,14 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     if any(each.value in values for each in history.deleted):
         return
     stored = observer.mark_promised(values)
+    # `newest` keeps each (topic, key, value) that no acknowledged record has to follow.
     followed = {first for first, second in history.order if second in values}
     topics = {each.range_id.topic for each in stored}
     added = {(topic, each.key, each.value) for topic in topics for each in fact.records}
     newest = frozenset(each for each in history.newest | added if each[2] not in followed)
     observer.update(acknowledged=history.acknowledged | values, newest=newest)
+    # In these ranges the answer is the first end that the frontend learns. It need not yet deliver
+    # the later records of that segment.
     heard = {each.range_id for each in stored} - told.ends
     if waiting := {each for each in due_without_end(observer) if each.range_id in heard}:
         deferred = [
@@ -147,6 +151,8 @@ def on_topic_deleted(observer: Observation, fact: facts.TopicDeleted) -> None:
         return
     gone = frozenset(each for each in history.written if each.range_id.topic == fact.topic)
     values = {each.value for each in gone}
+    # `dropped` is keyed by segment, `bookmarks` by (consumer, range), and `newest` holds (topic,
+    # key, value).
     observer.update(
         written=history.written - gone,
         promised=history.promised - gone,

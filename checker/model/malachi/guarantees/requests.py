@@ -1,4 +1,10 @@
-"""Judges the answers to requests: failures, lookups, and where segments are placed."""
+"""Judges the answers to requests: failures, lookups, and where segments are placed.
+
+A *setting* is a (topic, name), such as a topic's policy. `history.settings` lists every value that
+it may have had, and a *version* is an index into that list, which begins with None. A frontend's
+*exposure* is what it has been told, including the oldest version that it may still show.
+`Lookup(answer, allowed)` asks the invariants to check that the answer is one of those allowed.
+"""
 
 from collections import Counter
 from collections.abc import Hashable

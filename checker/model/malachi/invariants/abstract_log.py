@@ -3,6 +3,9 @@
 `prove/repaired/upper_layer.py` proves that these steps keep the theorem, for any number of
 segments and ranges. The same functions then judge the steps of the reference: on symbolic integers
 in the proof, and on plain ones in the search and the random runs.
+
+`ascending(a, b, c)` is the formula `a <= b <= c`, so `ascending(a + 1, b)` says `a < b`.
+`implies(p, q, r)` says that `p` implies both `q` and `r`.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -94,6 +94,8 @@ class ClientAnswers:
         batches, copies = list(self.history.latest), state.now.copies
         for each in filter(copies.__contains__, state.touched):
             own = state.before.copies.get(each)
+            # The (broker, log) pairs before the event. None stands for one log shared by all
+            # replicas.
             old = [(None, state.before.logs.get(each))] if own is None else [*own.items()]
             now = copies.get(each, {})
             if any(
@@ -123,6 +125,8 @@ class ClientAnswers:
             for each in state.event.reply.placements
             for offset in range(each.first, each.last + 1)
         )
+        # Pair each acknowledged batch with its request to a store, whose `asked[0]` is the batch
+        # sent.
         stored = (
             (batch.said.segment_id.range_id, each.offset or 0)
             for batch, made in zip(
@@ -156,6 +160,7 @@ class ClientAnswers:
                 value, position, source, record.offset or Offset(0), replace(record, value=value)
             )
 
+        # The records that stores returned. `asked[1]` is the segment that was read.
         read = {
             id(record): as_written(made.asked[1].range_id, record)
             for made in effects_of(event, "read")
@@ -183,6 +188,7 @@ class ClientAnswers:
         skips = tuple(_split_skips(page.skips, passed))
         stream = Stream(range_id, range(block.key_start, block.key_end), records, skips, "paused")
         stored = frozenset((*read.values(), *earlier.values())) | expired
+        # No record is due (the empty set), as the events do not say what the frontend must know.
         return Consumed(
             (stream,), frozenset(), stored, expired, frozenset(order), event.args["max"], len(new)
         )

@@ -88,6 +88,7 @@ class _LastTransition(IdentityCached[[ModelView, Step, Parts, Parts], StepEvents
 
     def of(self, source: ModelView, step: Step, before: Parts, after: Parts) -> StepEvents:
         """Return the `StepEvents` of a step's outcome, reusing the last one if it is the same."""
+        # `_last` is (after, before, step, their events).
         last = self._last
         if last[0] is not after or last[1] is not before or last[2] is not step:
             last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
@@ -169,6 +170,7 @@ def _search_predicates(
     def shows_finding(finding: str, subject: Subject) -> bool:
         return not holds(subject) and finding in findings_in(name, subject)
 
+    # With True, all items have to pass the test. With False, one is enough.
     return (
         ask(holds_or_is_known if known else holds, True),
         ask(is_met, False),

@@ -7,6 +7,10 @@ the bugs that its run has triggered (`Tolerance`).
 
 F36 is not here. It breaks no invariant, but blocks writes to a range for ever: see
 `model/malachi/mechanisms/progress.py`.
+
+Each `explain_` function gets the item `it` on which the invariant broke. `it.before` and `it.after`
+are the run's states, `it.event.before` and `it.event.after` the calling frontend's, and
+`it["batch"]` is the invariant's argument of that name. A state's `marks` are None in a search.
 """
 
 from collections.abc import Callable, Mapping
@@ -128,6 +132,8 @@ def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
 
 def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
     """Return the finding that explains why consumers cannot see a segment's records, or None."""
+    # F32: its replicas changed while it was active. F46: it has been removed. F40: its topic was
+    # deleted and created again.
     marks = state.marks
     if marks is not None and state.is_listed(segment_id):
         if segment_id in marks.moved:
@@ -205,6 +211,8 @@ def explain_reused_ids(it: Subject) -> Found:
     """Return the finding that explains why a range reuses ids or offsets that have expired."""
     listing = listing_in(it.after.plane, it.range_id)
     again = [each for each, _ in listing if each in it.after.gone]
+    # An expired id is listed again: after an older segment (F16), or as the first (F47). In F15 the
+    # ids are new, but acknowledged records of the range have expired.
     if again:
         return "F16" if listing[0][0] < again[0] else "F47"
     return "F15" if listing and it.after.expired_end(it.range_id) else None
@@ -283,6 +291,8 @@ def explain_skipped_records(it: Subject) -> Found:
     ]
     if marks is None or not any(_is_end_unknown(it, each) for each in passed):
         return None
+    # Which finding it is depends on whether the frontend's own split or merge last changed its
+    # view.
     if marks.viewed.get(it.event.frontend) not in {"split_range", "merge_ranges"}:
         return "F42"
     return "F41" if it.after.is_raft else "F12"
@@ -292,12 +302,15 @@ def explain_unreported_loss(it: Subject) -> Found:
     """Return the known finding, if any, that explains a page's silent skip of expired records."""
     if _has_empty_read(it):
         return "F14"
+    # F19: an ancestor range lists no segment at all. The last source is the range itself.
     view = it.event.before.view
     return None if all(listing_in(view, each) for each in it["passage"].sources[:-1]) else "F19"
 
 
 def explain_lost_delivery(it: Subject) -> Found:
     """Return the finding that explains why a delivered record is not in the log."""
+    # F18: the topic was created again. F31: a consumer got a record that was never acknowledged,
+    # from a segment that is now sealed.
     state = it.after
     if state.marks is not None and it.range_id.topic in state.marks.made_again:
         return "F18"
@@ -311,6 +324,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 def explain_dropped_commit(it: Subject) -> Found:
     """Return the finding, if any, that explains why a committed position was dropped."""
+    # The frontend's view shows the topic as migrating (F79), or lacks the range (F78).
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
         return "F79"
@@ -319,6 +333,7 @@ def explain_dropped_commit(it: Subject) -> Found:
 
 def explain_short_page(it: Subject) -> Found:
     """Return the finding, if any, that explains why a consumer's page ended early."""
+    # F14: a store answered `eof` for a removed segment (`asked[1]`). F42: the counter was too low.
     empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
     if any(each.asked[1] in it.before.gone for each in empty):
         return "F14"

@@ -291,6 +291,8 @@ class Queries:
             for record in log.records[: None if edge is None else max(0, edge - log.start)]:
                 is_known = (record.offset or 0) < counter
                 is_in_slice = self._belongs_to_range(front, range_id, source, record)
+                # The source's index is left at 0, and a record counts as stored only below the
+                # counter.
                 found.append(Passed(0, record, is_known, is_in_slice, is_known))
         return tuple(found)
 

@@ -314,6 +314,7 @@ class RunLog:
 
     def _note_consumed(self, event: AnyEvent) -> None:
         """Remember the records that a read delivered, and the cursor that it gave the consumer."""
+        # Each read from a store is (kind, (broker, segment, offset, count), answer).
         for _, (_, segment_id, *_), answer in effects_of(event, "read"):
             if isinstance(answer, replies.Records):
                 found = [Delivered(segment_id, each) for each in answer.records]

@@ -195,6 +195,7 @@ class RunState(Queries):
                     yield old, new
 
     def spares(self, segment_id: SegmentId) -> Iterable[Broker]:
+        # The brokers that became replicas after the segment was sealed.
         return sorted(self.history.spares.get(segment_id, ()))
 
     def topics(self) -> Iterable[TopicName]:
@@ -224,6 +225,8 @@ class RunState(Queries):
         """
         rows: list[Listing] = []
         for entry in listing_in(self.plane, range_id):
+            # An entry is (id, segment). Compare its number with that of the last group's last
+            # entry.
             if rows and rows[-1][-1][0].seq + 1 == entry[0].seq:
                 rows[-1] = (*rows[-1], entry)
             else:
@@ -280,6 +283,7 @@ class RunState(Queries):
                     yield said.records[offset - said.first]
 
     def expired_end(self, range_id: RangeId) -> int:
+        # The offset after the last acknowledged batch (`said`) whose segment was removed.
         expired = self.history.topic_of(range_id).expired.get(range_id, ())
         return max((each.said.last + 1 for each in expired), default=0)
 
@@ -294,6 +298,7 @@ class RunState(Queries):
         acknowledged = (each.said.segment_id.range_id.topic for each in latest)
         for name in filter(self._has_topic, sorted({*self.shaken, *self.doubled, *acknowledged})):
             topic = self.history.topics[name]
+            # Checking the new batches is enough, unless records may be lost, moved or duplicated.
             is_whole = (
                 name in self.shaken
                 or name in self.doubled
@@ -309,6 +314,7 @@ class RunState(Queries):
             yield from acknowledged_in_queues(self.now, name, topic, batches, is_whole=is_whole)
 
     def changed_queues(self) -> Iterator[tuple[RangeId, Queue, Queue]]:
+        # Appends at the end cannot reorder a key's records, so only `shaken` topics are compared.
         for name, range_id in sorted(self.shaken.items()):
             if name in metadata_of(self.before.plane, name).topics:
                 for pair in queues_before_and_after(

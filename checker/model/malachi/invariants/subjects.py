@@ -109,6 +109,7 @@ def commands_in(event: AnyEvent) -> tuple[tuple[Command, replies.CommandReply], 
     """Return the commands that an event sent, each with its reply."""
     if event.call == "authority_command":
         return ((event.args["command"], event.reply),)
+    # A command's `asked` is (old view, command), and its `answer` is (new view, reply).
     return tuple([(each.asked[1], each.answer[1]) for each in effects_of(event, "command")])
 
 
@@ -122,6 +123,7 @@ def event_kind(event: AnyEvent) -> str:
     if not isinstance(event, Event):
         is_lost = event.call.endswith("_plan") and is_unanswered(event.reply)
         return event.call + UNANSWERED if is_lost else event.call
+    # A command's `answer` is (new view, reply).
     for each in event.effects:
         if each.kind == "command" and is_unanswered(each.answer[1]):
             return event.call + UNANSWERED
@@ -196,6 +198,7 @@ def each_commit(step: StepEvents, event: AnyEvent) -> Iterator[Subject]:
 
     Each item has the confirmed position, and the position at which the group would now resume.
     """
+    # The event is a call of `committed_offsets`, whose arguments are the group and the topic.
     after = step.after
     for range_id, promised in after.confirmed_commits(event.frontend, *event.args.values()):
         block = range_entry(after.plane, range_id)
@@ -376,6 +379,7 @@ def ask_for_fences(step: StepEvents) -> Iterator[Subject]:
     """Call `fences_to_send` on each frontend, and yield the results for an invariant to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
+        # Keep the rolls that are due, and discard the changed frontend.
         rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
         for each in ranges_in(front.view):
             yield _query_subject(

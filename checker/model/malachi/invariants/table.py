@@ -5,6 +5,11 @@ An invariant declares with `@after` when it is checked, and its parameters say w
 choose the items to check, such as each range or each batch. `VALUES` computes the remaining
 parameters. `EXCEPTIONS` has an entry for each invariant that needs special treatment. So a new
 invariant needs no entry if its parameters are already here.
+
+The item being checked is called `it`. `it.before` and `it.after` are the run's states around the
+step, and `it.event.before` and `it.event.after` those of the calling frontend. A call's *effects*
+are its requests. For a command, `asked` is (view, command) and `answer` is (new view, reply). For a
+read, `asked` is (broker, segment, offset, count).
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -416,6 +421,7 @@ def _expired_on_page(it: Subject) -> Iterable[Passed]:
     """
     sources = sources_of(it.event.before, it.range_id)
     return dict.fromkeys(
+        # The flags: no longer stored, with a key of this range, and known to the frontend.
         Passed(sources.index(segment_id.range_id), record, False, True, True)
         for read in (effects_of(it.event, "read") if it.before.marks else ())
         if (segment_id := read.asked[1]) in it.before.gone and segment_id.range_id in sources

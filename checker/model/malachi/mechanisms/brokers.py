@@ -1,4 +1,9 @@
-"""The steps of brokers: store a batch, fence a log, answer a read, stop and come back."""
+"""The steps of brokers: store a batch, fence a log, answer a read, stop and come back.
+
+A step's rule takes the values of the state variables `reads`, and each of its outcomes holds new
+values for `writes`. Here `b1` says whether that broker is up, and `b1.s0` is its copy of segment 0.
+`f1` is a frontend, `f1.1` the slot of its first batch, and `f1/s0` its fence of segment 0.
+"""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -200,6 +205,7 @@ class _BrokerAppend:
 
         If `is_short`, at least one live follower misses the batch. Otherwise all of them get it.
         """
+        # `variables` holds each broker's copy, and then whether each broker is up.
         logs, ups = halves_by_broker(self.settings.brokers, variables)
         held, sent = Map({each: log for each, log in logs.items() if log}), slot.dispatch
         live = [each for each in sent.replica_set[1:] if ups[each]]
@@ -228,6 +234,8 @@ class _BrokerAppend:
         ahead: list[Broker],
         reply: ReplicateReply,
     ) -> str:
+        # `reached` begins with the primary. The `unchanged` followers did not store the batch. Of
+        # these, the ones in `ahead` have an unfenced copy.
         match reply:
             case Sealed(end):
                 return f"{reached[0]} is fenced at {end} and refuses {self.slot}"
@@ -357,6 +365,7 @@ class _Consume:
 
     def __call__(self, front: Frontend, consumer: Reader, *variables: Hashable) -> Outcomes:
         """[RDG-17] Deliver the consumer's next record, if it is read from this segment."""
+        # `variables` holds each broker's copy, and then whether each broker is up.
         logs, ups = halves_by_broker(self.settings.brokers, variables)
         held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
 

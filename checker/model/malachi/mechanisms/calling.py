@@ -1,4 +1,11 @@
-"""The steps of scopes without stores: the frontends' control plane calls, and refreshes."""
+"""The steps of scopes without stores: the frontends' control plane calls, and refreshes.
+
+A step passes the state variables `reads` to its `rule` if its `conditions` hold. The rule returns
+outcomes with new values for `writes`, and emits the kinds of events in `makes`. The variables are
+`control` (the control plane), `f1` (a frontend), `f1.1` (the result of its first call), `f1.reads`
+(its pending reads), `o.1` (whether the operator's first command is done) and `late` (a delayed
+command).
+"""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -210,6 +217,7 @@ class _CallSteps:
             (FaultKind.UNANSWERED, Delivery.UNANSWERED),
         ):
             values, calls = self._make_call(front, ControlPlane(self.rules, view, delivery))
+            # `values[1].heard` lists the commands that the call sent. Without one, nothing is lost.
             if self.settings.may(kind) and values[1].heard:
                 label = f"{self.name} {describe(self.order)}: {kind.value}"
                 outcomes.append(done(label, values, calls))
@@ -218,6 +226,7 @@ class _CallSteps:
     def call_late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
         """Make the call with its command, if any, delayed until the frontend has given up."""
         values, calls = self._make_call(front, ControlPlane(self.rules, view, Delivery.LOST))
+        # `values[1].heard` lists the (command, reply) pairs of the call.
         if not values[1].heard:
             return ()
         command, _reply = values[1].heard[0]
@@ -305,6 +314,7 @@ def overlapping_refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator
     for name in settings.readers if settings.is_calls_only else ():
         reads, refresh = f"{name}.reads", _ConcurrentRefresh(rules, name)
         free, seen = {reads: settings.may_begin_read}, (reads, "control")
+        # A refresh changes the control plane only under a defect that sends its journal again.
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(
             f"{name} begins to read",
@@ -370,6 +380,7 @@ class _ConcurrentRefresh:
 
     def install(self, front: Frontend, reads: Reads, view: View | None = None) -> Outcomes:
         """[RFR-2, RFR-3] Return one outcome per pending read: the frontend installs that read."""
+        # `view`, the control plane, is passed only under a defect whose refresh sends commands.
         outcomes = []
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED

@@ -1,4 +1,9 @@
-"""The steps of a consumer and of the frontend that it reads from."""
+"""The steps of a consumer and of the frontend that it reads from.
+
+The state variables are the consumer `c1`, its frontend `f1`, the `control` plane, the stored
+`logs`, all records ever acknowledged (`past`) and the budget of faults (`troubles`). A rule takes
+those that its step `reads`, and each outcome holds those that it `writes`.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -300,6 +305,7 @@ class _ConsumerRules:
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
         reads = effects_of(calls.events[0], "read")
         is_failed = any(isinstance(each.answer, Refusal) for each in reads)
+        # The first two arguments of a read from a store are the broker and the segment.
         asked = PageUnderWay(budget, answer, tuple(each.asked[:2] for each in reads), is_failed)
         served = replace(consumer, asked=asked)
         if self.rules.after_page is None:
@@ -312,6 +318,7 @@ class _ConsumerRules:
         """Return the logs, each reduced to the records that its store serves to readers."""
         shown = logs
         for segment_id, log in logs.items():
+            # The rule is told where the segment's acknowledged records end.
             ends = [(each.offset or 0) + 1 for each in past.get(segment_id, ())]
             end = Offset(max([log.start, *ends]))
             shown = shown.set(segment_id, self.rules.visible(log, end))

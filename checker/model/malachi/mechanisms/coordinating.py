@@ -6,6 +6,11 @@ segments.
 
 One such job on one segment is a *pass*, and the coordinator runs one pass at a time. A pass begins
 with a refresh of the coordinator's frontend. It does not see what others change after that.
+
+A rule's arguments are the state variables that its step `reads`, and an outcome holds new values
+for those that it `writes`. `held` is the current pass (the variable `coordinator`, None if idle),
+`view` the control plane, and `ups` says which brokers are up. `makes` lists a step's kinds of
+events.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
@@ -356,6 +361,7 @@ class _FailoverDuty(_DutySteps):
         self, _: None, front: Frontend, view: View, *variables: Hashable
     ) -> Outcomes:
         """If fenced followers block the segment, begin a failover as if its primary were dead."""
+        # `variables` says whether each broker is up, and then holds each broker's copy.
         ups, copies = halves_by_broker(self.settings.brokers, variables)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
@@ -398,6 +404,7 @@ class _FailoverDuty(_DutySteps):
         """Fence one broker's copy for the failover, and lose the answer."""
         label = f"{broker} is fenced, and its answer is lost"
         outcomes = self.fence(broker, held, copy, is_up)
+        # `fence` gives (pass with the answer, fenced copy). Only the copy changes here.
         return [relabel(each, label, each.values[1:]) for each in outcomes]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
@@ -491,6 +498,7 @@ class _OrphanedFence(_DutySteps):
 
     def probe(self, _: None, front: Frontend, view: View, *variables: Hashable) -> Outcomes:
         """[HEA-14, HEA-16] Begin to seal an active segment if a probe finds its primary fenced."""
+        # `variables` says whether each broker is up, and then holds each broker's copy.
         ups, copies = halves_by_broker(self.settings.brokers, variables)
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
@@ -679,6 +687,7 @@ class _SelfHealing(_Removal):
         """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
         holders = self._copy_sources(held, variables)
         copies, _ = halves_by_broker(self.settings.brokers, variables)
+        # `held.holders` is empty until the copy has been made.
         if held.holders or not holders:
             return ()
         copied = self.rules.cut(copies[holders[0]] or Log(held.start), held.edge)
@@ -716,6 +725,7 @@ class _SelfHealing(_Removal):
 
     def _copy_sources(self, held: Healing, variables: tuple[Hashable, ...]) -> tuple[Broker, ...]:
         """Return the replicas from which the spare broker can now copy the whole segment."""
+        # `variables` holds each broker's copy, and then says whether each broker is up.
         copies, ups = halves_by_broker(self.settings.brokers, variables)
         return tuple(
             each
@@ -796,6 +806,7 @@ class _Retention(_Removal):
         if not isinstance(reply, Ok):
             label = f"the coordinator is refused to remove {self.place}"
             return [done(label, (None, removed, plane.view, expired), calls)]
+        # `expired` names the batches that were stored in removed segments. Invariants skip them.
         names = zip(self.settings.batch_variables, slots, strict=True)
         gone = expired | {name for name, slot in names if self._is_appended_here(slot)}
         left = replace(held, is_listed=False) if held.brokers else None

@@ -1,4 +1,8 @@
-"""Formats each state variable of a model in a few words, for people who read a trace."""
+"""Formats each state variable of a model in a few words, for people who read a trace.
+
+A variable's kind follows from its value or, if that is None, from its name: `f1.1` is a batch or a
+call, `f1/s0` a fence, `s0` all copies of a segment, and `b1.s0` one broker's copy.
+"""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
@@ -294,6 +298,7 @@ def _describe_frontend(name: str, front: Frontend) -> Words:
 def _fence_text(segment_id: SegmentId, sent_at: Millis | None) -> str:
     if sent_at is None:
         return short_name(segment_id)
+    # These scopes have no clock: a fence has the time `NOW` until its timeout has passed.
     return f"{short_name(segment_id)}, {'just sent' if sent_at == NOW else 'sent long ago'}"
 
 

@@ -77,6 +77,7 @@ def heal_caching_only_successes(
 
 def request_rolls_unchecked(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[ROL-15] Start a roll of every requested segment, without checking it against the view."""
+    # `vnodes.single()` is an empty view, in which `original` finds no reason to skip a segment.
     return replace(original(replace(front, view=vnodes.single()), *given), view=front.view)
 
 
@@ -85,6 +86,7 @@ def roll_head_even_if_sealed(
 ) -> Roll | None:
     """[ROL-24] If the view lists no active segment, fence the cached head, even a sealed one."""
     if active_segment(metadata_of(front.view, range_id.topic), range_id) is None:
+        # With an empty view, `original` cannot see that the cached head is sealed.
         front = replace(front, view=vnodes.single())
     return original(front, range_id)
 
@@ -146,6 +148,7 @@ def call_keeping_heads(original: Moving, front: Frontend, *, where: State) -> Fr
 
 def keep_retired_heads(original: Moving, front: Frontend) -> Frontend:
     """[RFR-13] Keep a split or merged range's cached head until the view lists it as sealed."""
+    # A range is in the state `SEALED` once it has been split or merged.
     return call_keeping_heads(original, front, where=State.SEALED)
 
 
@@ -197,6 +200,7 @@ def keep_cursor_before_expired(original: Paging, front: Frontend, *given: object
         return page
     last = page.skips[-1]
     assert isinstance(page.cursor, Cursor), "a page that has passed something is not at the start"
+    # Undo the last skip only if the cursor stands right at its end.
     if last.from_offset + (last.offsets or 0) != page.cursor.offset:
         return page
     return Page(page.records, Cursor(page.cursor.source, last.from_offset), page.skips[:-1])

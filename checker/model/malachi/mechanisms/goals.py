@@ -125,6 +125,8 @@ def _make_goal(row: GoalEntry, settings: ScopeSettings, initial: Parts) -> Goal:
     """Return the `Goal` for an entry, bound to the state variables of one scope."""
     groups = [_variables_of_kind(kind, initial) for kind in row.kinds]
     names = tuple(name for group in groups for name in group)
+    # The search passes the values of `names` as one flat tuple. Each argument of the predicate is a
+    # slice of it (several variables), one item, or the settings (`world`, marked by None).
     ends = accumulate(map(len, groups))
     places = [
         slice(end - len(group), end) if kind in SEVERAL else None if kind == "world" else end - 1
@@ -435,6 +437,7 @@ def a_family_is_written_to(view: View) -> bool:
     blocks = dict(listed_ranges(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
+    # `parents` lists all ancestors. The direct ones are those that are no other's ancestor.
     listed = {parent for each in youngest for parent in blocks[each].parents}
     direct = listed - {older for each in listed for older in blocks[each].parents}
     return (
@@ -474,6 +477,7 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
 @goal("control", copied=lambda settings: settings.has_duty(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
     """[HEA-11] Return whether some segment is sealed and some segment has a new primary."""
+    # The primary that placement first chooses for each segment.
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
     listed = topic_listing(view)
     is_sealed = any(segment.state is State.SEALED for _, segment in listed)
@@ -642,6 +646,7 @@ def a_command_overtakes_a_read(reads: tuple[Reads, ...]) -> bool:
 )
 def a_command_overtakes_a_later_read(settings: ScopeSettings, reads: tuple[Reads, ...]) -> bool:
     """[RFR-8] Return whether a frontend's command succeeded during its second or a later read."""
+    # The number of reads that each frontend has left once its first has begun.
     first = (left - 1 for left in settings.refreshes if left)
     return any(
         each.left < most and any(begun.since for begun in each.begun)

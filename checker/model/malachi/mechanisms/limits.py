@@ -2,6 +2,10 @@
 
 A bound is a limit such as the number of batches, segments or faults. Some bounds have no predicate
 here: they are built into the scope, and always apply.
+
+A `Limit` names a bound, and tests the values of the state variables `reads` with `is_hit`. For a
+frontend `f1`, the variable `f1.1` is its first batch or call (None until it begins), `f1.work` its
+split or merge, and `f1/s0` its fence of segment 0.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -156,6 +160,7 @@ def resend_predicate(
     """Return a predicate: whether a frontend would resend a fence that is still under way."""
 
     def would_resend(front: Frontend, fence: Fence | None) -> bool:
+        # `fences_to_send` returns the new frontend, and the rolls whose fence is due.
         due = () if fence is None else rules.fences_to_send(front, NOW, WINDOW)[1]
         return any(roll.segment_id == segment_id for roll in due)
 

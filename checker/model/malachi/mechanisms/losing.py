@@ -49,6 +49,7 @@ is_orphan = is_a(Orphan)
 def restart_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield the steps that restart a frontend, and that deliver its earlier batches afterwards."""
     for name in sorted(settings.restarts):
+        # The names of the state variables with this frontend's batches and fences in transit.
         slots = tuple(slot for slot in settings.batch_variables if slot.startswith(f"{name}."))
         fences = tuple(f"{name}/{place}" for place in settings.places)
         left = f"{name}.restarts"
@@ -137,6 +138,7 @@ class _OrphanArrival:
 
     def __call__(self, slot: Orphan, held: Hashable) -> Outcomes:
         """Let the primary store or refuse the batch; nobody receives the answer."""
+        # `held` is the value of the state variable `place`, which holds the segment's copies.
         segment_id = slot.dispatch.segment_id
         if not self.place.holds(segment_id):
             return ()

@@ -1,4 +1,10 @@
-"""The steps of producing: plan, open a segment, reach a store, receive or lose the answer, wait."""
+"""The steps of producing: plan, open a segment, reach a store, receive or lose the answer, wait.
+
+Each batch has a state variable, its *slot*: `f1.2` is the second batch of the frontend `f1`. It
+goes from None through `Sent` and `Answered` to `Acknowledged` or `Failed`, or is `Held` for a
+second try. A rule takes the variables that its step `reads`, and returns new values for those that
+it `writes`.
+"""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -81,6 +87,7 @@ class BatchSteps:
     def plan_reads(self) -> tuple[str, ...]:
         """The names of the state variables that are read to open a segment for this batch."""
         number = int(self.slot.partition(".")[2])
+        # A batch waits until the frontend's previous batch has begun, so it reads that slot too.
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
         return (self.name, self.slot, "control", *before)
 
@@ -171,6 +178,7 @@ class BatchSteps:
         """Plan the batch for an active segment that the frontend knows, without any command."""
         if not self._may_plan(front, slot, earlier):
             return ()
+        # This control plane only notes whether it was asked. If so, `register` takes the step.
         plane = offline_plane(self.rules, front.view)
         planned, sent, calls = self._plan_batch(front, slot, plane)
         if plane.was_asked or not isinstance(sent, Sent):
@@ -285,6 +293,8 @@ class BatchSteps:
         """
         calls = Recorder(self.rules, self.name)
         planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
+        # Only a recovery with a silent primary reads which counters are guesses. Where there is
+        # none, forgetting them merges equivalent states.
         settings = self.settings
         if (
             settings.is_reshaped

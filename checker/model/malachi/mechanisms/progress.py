@@ -2,6 +2,10 @@
 
 They are checked in small scopes, whose setting `settles` says which goals apply. Fairness is
 assumed for the steps that do the work, and never for a loss or a failure.
+
+A goal's predicates take the state variables that it `reads`. A `possible` goal must stay reachable,
+and an `inevitable` one must be reached on every fair run. `owed` is its precondition, and `but_for`
+pairs a known finding with a test for the states that it excuses.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -210,6 +214,8 @@ def head_replica_states(
     if head is None:
         return None
     segment_id, segment = head
+    # `variables` has rows of one value for each broker: first whether it is up, then its copy of
+    # segment 0, of segment 1 and so on. Skip to the head's row.
     logs = cast("tuple[Copy, ...]", variables[len(brokers) * (1 + segment_id.seq) :])
     found = {
         broker: (bool(is_up), log is None or not log.fenced)
@@ -258,6 +264,7 @@ def has_read_to_end(
     front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer
 ) -> bool:
     """[RDG-32] Return whether the consumer has read its range and all ancestors to the end."""
+    # `sources` lists the ancestors and then the range itself. `cursor.source` is an index into it.
     cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
     if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
         return False
@@ -385,6 +392,8 @@ def is_undisturbed(view: View, *variables: Hashable) -> bool:
 
     An attempt is left, none is in progress, and no other frontend has anything to do.
     """
+    # `variables` holds the splits and merges, the frontends, the batches (None if not yet sent),
+    # and last the budget of faults.
     faults = variables[-1]
     works = [variable for variable in variables if isinstance(variable, Reshaping)]
     is_free = all(work.left > 0 and not work.is_under_way for work in works)

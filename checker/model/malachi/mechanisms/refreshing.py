@@ -1,4 +1,8 @@
-"""The steps of a refresh: read the control plane, replace the view, learn where ranges end."""
+"""The steps of a refresh: read the control plane, replace the view, learn where ranges end.
+
+The state variable `f1.read` holds the progress of frontend f1's refresh, as a `Reading`. Each rule
+takes the variables that its step `reads`, and its outcome holds the new values of `writes`.
+"""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass

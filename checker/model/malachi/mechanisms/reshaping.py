@@ -1,4 +1,8 @@
-"""The steps of a split or a merge: fence the head, record its seal, send the command, give up."""
+"""The steps of a split or a merge: fence the head, record its seal, send the command, give up.
+
+The state variable `f1.work` holds frontend f1's progress, as a `Reshaping`. A fresh
+`Reshaping(left)` means that no attempt is under way, and that `left` attempts remain.
+"""
 
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass

@@ -1,4 +1,9 @@
-"""The steps that roll a segment (request, fence, seal, and their failures), and failover."""
+"""The steps that roll a segment (request, fence, seal, and their failures), and failover.
+
+The state variable `f1/s0` holds frontend f1's fence of segment 0: None, a `Fence` on its way, or
+one whose `closed` is the answer. `s0` holds the segment's copies, and is passed to rules as `held`.
+A rule's outcome has the new values of the variables that its step `writes`.
+"""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -188,6 +193,7 @@ class _FenceSteps:
         if not rolls or rolls[0].segment_id != self.segment_id:
             return ()
         roll = replace(rolls[0], fence_sent_at=None)
+        # This is None unless a seeded defect makes up an (end, byte size) without a fence.
         guess = self.rules.end_without_fence(front, roll)
         if guess is not None:
             label = f"{self.name} takes {guess[0]} for the end of {self.place.variable}"
@@ -250,6 +256,7 @@ class _FenceSteps:
 
     def time_out(self, front: Frontend, _fence: Fence | None) -> Outcomes:
         """Let the frontend's wait for this fence time out, even if the fence is still under way."""
+        # The model has no clock. A timeout changes the time of sending from `NOW` to `PAST`.
         range_id = self.segment_id.range_id
         roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
         rolling, awaited = front.rolling, front.fencing
@@ -332,6 +339,7 @@ class _FailoverRule:
         if segment is None or segment.state is not State.ACTIVE:
             return ()
         copies = self.place.copies(held, self.segment_id, segment.start_offset)
+        # One log, `majority`, stands for all followers, so they all give the same answer.
         majority, end, byte_size = self.rules.fence(copies.majority)
         _, *live = segment.replica_set
         answers = {self.segment_id: [FenceAnswer(broker, end, byte_size) for broker in live]}

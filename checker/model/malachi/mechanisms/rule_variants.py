@@ -67,6 +67,7 @@ def serve_what_a_majority_holds(
         return store.serve(None, offset, at_most)
     log = held[broker]
     ends = [_shared_end(log, held.get(each)) for each in replica_set]
+    # The highest end that a majority has reached: of three ends, the second highest.
     sure = sorted(ends, reverse=True)[len(replica_set) // 2]
     return store.serve(replace(log, records=log.records[: sure - log.start]), offset, at_most)
 

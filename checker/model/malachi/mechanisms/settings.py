@@ -301,6 +301,9 @@ class ScopeSettings:
         yield from self.idle
         if self.is_reshaped or self.has_brokers or self.has_consumer or self.is_calls_only:
             return
+        # Three rules need a race or a fault. `settle` handles a fence's answer for a segment
+        # already known as sealed. `wait` times out a fence that is no longer under way. `hold`
+        # fails a batch that has waited in vain for its frontend's own fence.
         leaves_nothing_under_way = {FaultKind.LOSS, FaultKind.SILENCE, FaultKind.FAILURE}
         is_swept_by_two = len(self.sweepers) > 1
         is_rolled_by_two = self.roll_at > 0 or is_swept_by_two

@@ -181,6 +181,8 @@ class SearchedState(Queries):
         return self.stored(segment_id) or ()
 
     def changed_logs(self) -> Iterator[tuple[Log, Log]]:
+        # Yield each log before and after the step. Depending on the scope, a variable holds one
+        # broker's copy, all copies of one segment, or the primary's log of every segment.
         for name, new in self.variables.items():
             if isinstance(new, Log) and (old := self.earlier[name]):
                 yield old, new
@@ -192,12 +194,14 @@ class SearchedState(Queries):
                 )
 
     def spares(self, segment_id: SegmentId) -> Iterable[Broker]:
+        # A scope has at most one spare broker, which is the same for all segments.
         return (SPARE,)
 
     def fronts(self) -> Iterable[Frontend]:
         return [self.variables[name] for name in self.layout.frontends if name in self.variables]
 
     def reader(self) -> Frontend:
+        # The consumer always reads through the frontend f1.
         return self.variables["f1"]  # type: ignore[no-any-return] # state variables have no types
 
     def batches(self) -> Iterable[Acknowledged]:
@@ -225,6 +229,7 @@ class SearchedState(Queries):
         return found
 
     def written_ranges(self) -> Iterable[RangeId]:
+        # `past` maps each segment to the records that were ever acknowledged in it.
         return {each.range_id for each in self.variables["past"]}
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterable[Record]:
@@ -233,18 +238,21 @@ class SearchedState(Queries):
         ]
 
     def expired_end(self, range_id: RangeId) -> int:
+        # The offset after the last acknowledged record of a segment that is no longer listed.
         past = self.variables["past"].items()
         gone = (its for each, its in past if each.range_id == range_id and not self.is_listed(each))
         return max((each.offset + 1 for records in gone for each in records), default=0)
 
     def batches_with_queues(self) -> Iterator[tuple[Acknowledged, Queue]]:
         for batch in self.batches():
+            # In these scopes a key is its own position, and the keyspace size (0) is ignored.
             position = position_of(batch.records[0].key, 0)
             yield batch, _queue_at(self.plane, self.variables["logs"], position)
 
     def changed_queues(self) -> Iterator[tuple[None, Queue, Queue]]:
         """Yield (None, queue before, queue after) for every key, as any may have changed."""
         old, new = ((each["control"], each["logs"]) for each in (self.earlier, self.variables))
+        # Every range carries the size of the topic's keyspace, so take it from the first.
         for position in map(Position, range(listed_ranges(self.plane)[0][1].keyspace_size)):
             yield None, _queue_at(*old, position), _queue_at(*new, position)
 
@@ -262,6 +270,7 @@ class SearchedState(Queries):
     def confirmed_commits(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
+        # There is only one consumer, `c1`. `promised` is the cursor of its last confirmed commit.
         return ((self.variables["c1"].range_id, self.variables["c1"].promised),)
 
     def position(self, key: bytes | None, keyspace_size: int) -> Position:

@@ -109,6 +109,7 @@ def initial_reader_state(settings: ScopeSettings, rules: Rules) -> dict[str, Has
     view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, settings.bits), NOW)[0]
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
+    # The values of `VARIABLES`. Each change takes its first outcome until its budget is used up.
     written: tuple[Any, ...] = (front, view, Map(), Map(), settings.before)
     for _, act in _TopicChanges(settings, rules).allowed_changes(settings.before):
         while found := act(*written):
@@ -170,6 +171,7 @@ class _TopicChanges:
     def produce(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Yield the outcome in which the next record is stored and acknowledged, if it can be."""
         key, *later = left.keys
+        # The record's value is the number of records still to come, which makes it unique.
         record = vocabulary.Record(str(key).encode(), f"{len(later)}".encode())
         for after, sent, calls in self._plan(topic, record):
             log, reply = self.rules.append(_log_for(sent, after), sent.records)
