@@ -87,6 +87,7 @@ def life_cycle(models: Iterator[Model], projection: Projection, most: int = MOST
         for rule, before, after in transitions(model, most):
             ends = projection(before), projection(after)
             if ends[0] != ends[1]:
+                # A return to the first label gets a node of its own.
                 last = f"{start}\nagain" if ends[1] == start else ends[1]
                 arrows.setdefault((ends[0], last), set()).add(CALLS[rule])
     return LifeCycle(start, {ends: tuple(sorted(said)) for ends, said in arrows.items()})
@@ -139,6 +140,7 @@ def first_segment_logs(variables: Parts) -> list[Log]:
 
     If the model distinguishes the primary from the followers, return only the primary's.
     """
+    # The variable is `s0`, or has its owner in front, as in `b1.s0`.
     held = [variables[name] for name in sorted(variables) if name == "s0" or name.endswith(".s0")]
     logs = [each.primary if isinstance(each, Copies) else each for each in held]
     return [each for each in logs if isinstance(each, Log)]
@@ -156,6 +158,7 @@ def segment_label(variables: Parts) -> str:
 
 def refreshing_frontend(variables: Parts) -> Frontend:
     """Return the frontend that refreshes its view, or the first frontend if none does."""
+    # A frontend that refreshes has a second variable for that, such as `f1.read`.
     readers = [name.removesuffix(".read") for name in sorted(variables) if name.endswith(".read")]
     names = [*readers, *sorted(variables)]
     return next(v for name in names if isinstance(v := variables.get(name), Frontend))
@@ -278,6 +281,7 @@ def draw_imports(root: Path = ROOT) -> GraphDrawing:
 
 def transitive_reduction(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
     """Yield the edges of a graph's transitive reduction, and all edges within cycles."""
+    # Each cycle becomes one node, and `of` maps the original nodes to these.
     circles = nx.condensation(found)
     of, kept = circles.graph["mapping"], nx.transitive_reduction(circles)
     for source, target in found.edges:
@@ -332,6 +336,7 @@ def range_label(range_id: RangeId, known: dict[RangeId, Range]) -> str:
 
 def draw_states() -> GraphDrawing:
     """Return the drawing of the first states of the smallest FenceCore model."""
+    # One frontend, one segment and one batch.
     found = reachable_graph(fencecore(1, 1, 1), max_states=STATES)
     few = replace(found, name="states of fencecore-1-1-1")
     text = f"{len(few.nodes)} states and {len(few.edges)} steps, from the initial one on."

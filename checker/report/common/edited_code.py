@@ -110,6 +110,7 @@ def _span(node: ast.stmt) -> range:
 
 def _diff(old: Sequence[SourceLine], new: Sequence[SourceLine]) -> Iterator[str]:
     """Yield the groups of changed lines of which at least one has run, with their context."""
+    # False turns off `autojunk`, which would not match lines that occur often.
     matcher = SequenceMatcher(None, [it.text for it in old], [it.text for it in new], False)
     is_first = True
     for group in matcher.get_grouped_opcodes(CONTEXT):
@@ -124,6 +125,7 @@ def _diff(old: Sequence[SourceLine], new: Sequence[SourceLine]) -> Iterator[str]
         is_first, last = False, ""
         for sign, line in marked:
             if line.is_skipped and sign != " ":
+                # Consecutive edited lines that did not run become one `...`.
                 indent = line.text.removesuffix(line.text.lstrip())
                 yield from () if last == sign else [f"{sign} {indent}{GAP}"]
                 last = sign

@@ -71,6 +71,7 @@ def implementers(rule_id: str) -> tuple[SourcePlace, ...]:
     These are the functions of the reference or, if there are none, those in `SCOPED`.
     """
     cited = gather_citations(ROOT, _modules_with(rule_id, "reference", *SCOPED)).get(rule_id, ())
+    # A place at line 1 is a module's docstring, and no function.
     places = [place for place in cited if place.line > 1 and is_implementer(place)]
     own = tuple(place for place in places if place.file.startswith("reference/"))
     return own or tuple(places)

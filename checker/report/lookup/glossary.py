@@ -140,6 +140,7 @@ def excuses() -> Definitions:
 def modes() -> Definitions:
     """Return the definition of each mode: how a frontend updates its view after a command."""
     about = "A mode says how a frontend updates its view of the control plane after a command."
+    # A list item is about the first word that it has in backticks.
     return {
         item.split("`")[1]: (
             ("about", about),

@@ -82,6 +82,7 @@ def _pattern_for(word: str) -> re.Pattern[str]:
 
 
 def _best_passage(section: Section, words: Sequence[re.Pattern[str]]) -> Passage:
+    """Return a section's best sentence for some words, with the score of the section."""
     phrase = re.compile(r"\W+".join(word.pattern for word in words), re.IGNORECASE)
 
     def share_in(text: str) -> float:

@@ -170,6 +170,7 @@ def relevance_scores(word: str, *, with_reasons: bool = False) -> Iterator[tuple
     stem = stem_of(word)
     for spec_rule in clauses() if _PLAIN.fullmatch(word) else ():
         weighed = zip(WEIGHTS, stems_in(spec_rule), strict=True)
+        # Only the reasons have the weight 1.
         weights = [
             weight for weight, stems in weighed if stem in stems and (weight > 1 or with_reasons)
         ]

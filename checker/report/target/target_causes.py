@@ -45,6 +45,7 @@ class Cause:
         """Return how a step differs, or None if the correct role does the same."""
         if played.node is None or played.before is None:
             return None
+        # A node that has taken no step has stopped, and keeps only its durable fields.
         if played.step is None:
             actual = Stepped(crashed(played.before), ())
         else:
@@ -52,6 +53,7 @@ class Cause:
         return _mark_between(played, self._correct_result(played, played.before), actual)
 
     def _correct_result(self, played: Played, before: Node) -> Result:
+        """Return what the correct role does with the same state and the same event."""
         if played.step is None:
             return Stepped(self._crashed(before), ())
         is_crash = isinstance(played.action, Restart)
@@ -86,6 +88,7 @@ class Cause:
 
 
 def _mark_between(played: Played, correct: Result, actual: Stepped) -> Mark | None:
+    """Return the lines in which a step's two results differ, or None if they are equal."""
     if correct == actual:
         return None
     _, without, with_it = difference_of("", str(played.node), correct, actual)
@@ -115,6 +118,7 @@ class ProgramCause(Cause):
 
 def program_cause(run: Run) -> Cause:
     """Return the cause of a run in which programs have some of the roles."""
+    # The culprit, what it is compared with, the verb, and the headings of the two results.
     words = Words(
         "the program", "the reference", "differs from the reference", "reference", "program"
     )
@@ -135,4 +139,5 @@ def cause_of(run: Run) -> Cause | None:
 
 
 def _roles_in(rules: RuleCopy) -> Roles:
+    """Return the roles' step functions as one version of the rules has them."""
     return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})

@@ -101,6 +101,7 @@ class StoryStep:
 
 
 def _is_polling(message: m.Message) -> bool:
+    """Whether a message is a periodic poll or its reply, and serves no client's request."""
     return isinstance(message, POLLS + REPORTS) and getattr(message, "request", None) is None
 
 
@@ -108,6 +109,7 @@ def told_steps(run: Run, cause: Cause | None) -> list[StoryStep]:
     """Return all steps of a run, also those of its phases without faults."""
     steps = []
     for number, (line, stretch) in enumerate(zip(run.script, played_by_line(run), strict=True), 1):
+        # A `Serve` line is a phase without faults. Each burst of ticks begins one of its rounds.
         rounds, was_tick = 0, False
         for played in stretch:
             is_tick = isinstance(played.action, Fire)
@@ -164,6 +166,7 @@ def _listed_facts(entry: m.Entry) -> Iterator[tuple[str, str]]:
 
 
 def _changes(played: Played) -> Iterator[str]:
+    """Yield what a step has changed in a store's copies or in a vnode's metadata."""
     if played.before is None:
         return
     after = crashed(played.before) if played.step is None else played.step.after
@@ -218,6 +221,7 @@ def _note_unfinished(run: Run, steps: Sequence[StoryStep]) -> None:
 
 
 def _choose_marks(steps: Sequence[StoryStep]) -> None:
+    """Choose the marks to print in full: a few of each kind, and `MOST_MARKS` at most."""
     kinds: dict[Hashable, list[StoryStep]] = {}
     for told in steps:
         if told.mark is not None:
@@ -231,6 +235,7 @@ def _choose_marks(steps: Sequence[StoryStep]) -> None:
     # An edit may change many steps harmlessly. What a node sends late in the run says the most.
     later = [told for told in steps if told.is_mark_in_full][1:]
     later.sort(key=lambda told: told.mark is not None and told.mark.changes_messages)
+    # The run's first mark stays, and so do the last `MOST_MARKS - 1` in this order.
     for told in later[: 1 - MOST_MARKS]:
         told.is_mark_in_full = False
 
@@ -281,6 +286,8 @@ def _lines_below(told: StoryStep, cause: Cause | None) -> Iterator[str]:
 
 def _folded(steps: Sequence[StoryStep]) -> tuple[Sequence[StoryStep], str, Sequence[str]]:
     """Return the first of some steps, or the first few that make one line, with their text."""
+    # Four things fold: a request with its arrival, a fetch with its view, a stretch of polling, and
+    # the probes for a new segment.
     first = steps[0]
     if isinstance(first.played.action, Ask) and steps[1:] and _is_arrival(steps[1], first):
         return steps[:2], first.text, ()
@@ -313,6 +320,7 @@ def _is_arrival(told: StoryStep, sending: StoryStep) -> bool:
 
 
 def _is_fetched(told: StoryStep, fetch: StoryStep) -> bool:
+    """Whether a step delivers the reply to a fetch that needs no line of its own."""
     is_plain = not (fetch.mark or fetch.delay or fetch.details)
     return is_plain and isinstance(told.played.message, m.View) and _is_arrival(told, fetch)
 
@@ -329,6 +337,7 @@ def _probing_text(group: Sequence[StoryStep]) -> str | None:
 
 
 def _polling_text(group: Sequence[StoryStep]) -> str:
+    """Sum up routine steps in one line: who ticks, how much time passes, and who polls whom."""
     actions: list[Action] = [told.played.action for told in group]
     ticks = Counter(wording.action_text(it) for it in actions if isinstance(it, Fire))
     parts = [text if count == 1 else f"{text} ({count} times)" for text, count in ticks.items()]

@@ -145,6 +145,7 @@ def _call_at_stake(run: Run, harm: str) -> Call | None:
 def _client_sentences(
     run: Run, steps: Sequence[StoryStep], call: Call | None, harm: str
 ) -> Iterator[str]:
+    """Yield what a client asked and was told, and then the harm."""
     is_after_faults = bool(steps and steps[-1].in_round)
     if call is not None:
         when = "In a phase without new faults, the" if is_after_faults else "The"
@@ -195,6 +196,7 @@ def _last_call_about(run: Run, harm: str) -> Call | None:
 def _cause_sentences(
     run: Run, steps: Sequence[StoryStep], cause: Cause | None, call: Call | None
 ) -> Iterator[str]:
+    """Yield the faults, the step that is to blame, and the reply under the correct rules."""
     faults = [
         f"{told.text} ({told.place})" for told in steps if isinstance(told.played.action, Fault)
     ]

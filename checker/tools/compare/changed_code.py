@@ -86,6 +86,7 @@ def files_of(root: Path) -> dict[str, bytes]:
 class CodeProbe:
     """A branch that only one version has, watched to see whether it is taken."""
 
+    # Throughout this module, side 0 is the old version and side 1 the new one.
     side: int
     path: str
     function: str
@@ -105,6 +106,7 @@ class Sources:
     def __init__(self, old: Path, new: Path) -> None:
         self.roots = old, new
         before, after = ({}, {}) if old == new else map(files_of, self.roots)
+        # A file that has only moved is compared with its older self, under its new path.
         gone = {current_path(each): each for each in sorted(before.keys() - after.keys())}
         added = sorted(after.keys() - before.keys())
         self._older = {x: gone.pop(current_path(x)) for x in added if current_path(x) in gone}
@@ -178,6 +180,7 @@ class Sources:
                 lines = missed.setdefault((current_path(each.path), each.function), {})
                 lines.setdefault(each.side, each)
         for (_, function), lines in missed.items():
+            # One note for each function: about the new version, if both have a miss.
             first = lines[max(lines)]
             where = f"{first.path}:{first.branch.line} of the {SIDES[first.side]} version"
             yield Gap("code", function, first.complaint(where))
@@ -201,10 +204,13 @@ def declaration_gaps(
     """
     is_public = not path.startswith("checker/") and not re.search(r"\b_[^_]", name)
     if old is not None and new is not None:
+        # Without a default or a decorator, every value comes from the callers. Those of a private
+        # function are all in the project, and so are compared themselves.
         is_passed = isinstance(new.node, ast.FunctionDef) and not re.search("[=@]", old.declared)
         if old.declared != new.declared and (is_public or not is_passed):
             yield Gap("declaration", name, f"{path}: {format_edit(old.declared, new.declared)}")
     elif not re.fullmatch(r"[\w.]+", name) or (is_public and new is None):
+        # A statement that defines no plain name, or a public name that is gone.
         yield Gap("declaration", name, f"{path}: {'removed' if new is None else 'added'}")
 
 

@@ -50,11 +50,14 @@ def accepts_remedy(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of ei
 def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of that version
     """Return the model of a finding, with the version's defect or remedy applied."""
     model: Model
+    # The overlay is the seeded defect or the experimental fix (remedy) that a version adds.
     if version.overlay is None:
         model = finding.build()
     elif version.is_remedied and finding.remedy.rule == version.finding.remedy.rule:
         model = version["remedied_model"](finding)
     else:
+        # The finding's scope without its own fix, with the overlay's functions put in, and with
+        # only the finding's invariant.
         changes = version.defect.changes if version.defect else version.finding.remedy.functions
         whole = finding.remedy.without(finding.scope, **changes)
         model = version["judged_by"](whole, {invariant_of(finding)})
@@ -90,6 +93,7 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
         models = [model_of(pair.old, old), model_of(pair.new, new)]
     traces: list[Trace | None] = []
     for model in models:
+        # If the old counterexample fails in the new version too, it stands for both.
         if traces and traces[0] and is_counterexample(traces[0], model):
             break
         report = search(model, max_states=max_states, options=ONE_CORE)

@@ -102,6 +102,7 @@ class Suite:
         """Play the given steps of a scenario against a frontend, and return the conversation."""
         adapter = FallibleBroker(broker, self.version["ChannelError"])
         bench = self._bench(lambda: self._channel(adapter), self._limits, keep_lines=True)
+        # L3 is the strictest level: it compares replies, requests and state.
         played = bench.play(scenario, steps, "L3")
         return Conversation(played.finding, steps, [message for _, message in played.lines])
 
@@ -154,6 +155,7 @@ class Suites:
     def compare(self, name: str) -> Comparison:
         """Run one conformance scenario in each version that has it, and return the differences."""
         result, suites = Comparison(), self.suites
+        # By side (0 is old, 1 is new): its scenario, and its run against its own frontend.
         scenarios: dict[int, Any] = {}
         own: dict[int, Conversation] = {}
         ran, probes = self.pair.sources.ran, set[int]()
@@ -198,6 +200,8 @@ class Suites:
             if first_divergence(old, new):
                 found.append((old.verdict != new.verdict, side))
         if found:
+            # Prefer a suite whose verdict changes. Otherwise the difference is `free`: the messages
+            # differ, and the suite does not mind.
             is_judged, side = max(found)
             scenario = scenarios[side]
             told = self._replay_difference(
@@ -243,6 +247,7 @@ class Suites:
         last = calls_to_divergence(old, new)[-1]
         rule_ids = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
+        # If no function can be blamed, name the last call, with no place in the source.
         otherwise = Origin(last.get("op", "state"), "", rule_ids[:1])
         cause = find_cause(self.pair, before, after, otherwise)
         cases = case_texts(self.pair, suite.version, scenario, steps)
@@ -251,6 +256,7 @@ class Suites:
     def shrink(self, found: VersionDifference) -> VersionDifference:
         """Shrink a difference between the versions by removing the steps that it does not need."""
         name = found.scenarios[0]
+        # Take the old version's scenario (side 0), unless only the new version has it.
         side = int(name not in self.suites[0].names)
         scenario = self.suites[side].scenario(name)
 
@@ -265,10 +271,12 @@ class Suites:
         steps = scenario.steps
         if not still_differs(steps):
             return found
+        # Find the shortest prefix that differs. Then remove steps before its last one.
         steps = next(steps[:end] for end in range(1, len(steps) + 1) if still_differs(steps[:end]))
         last, openings = steps[-1], _count_openings(steps[:-1])
 
         def attempt(fewer: Steps) -> Steps | None:
+            """Return the steps if they open as many frontends and still differ; else None."""
             is_kept = _count_openings(fewer) == openings and still_differs((*fewer, last))
             return fewer if is_kept else None
 
@@ -294,6 +302,7 @@ def run_lines(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
     """Yield a line for each call of a run, and for each step of another actor before a call."""
     coming = iter(steps)
     for call in calls:
+        # Only a call has an `op`. `takewhile` uses up that step too.
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
             yield f"somebody else: {format_truncated(getattr(step, 'command', step))}"
         args = {key: each for key, each in call.get("args", {}).items() if key != "view"}

@@ -62,6 +62,7 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
         for variable in sorted(product.shared)
         for place in values.diff(old.initial[variable], new.initial[variable], variable)
     )
+    # The initial states differ, so there is no common run to search.
     if first:
         start = StepEnd("the initial state", {})
         parting = Divergence("replaced", None, start.label, (start, start), first)
@@ -145,6 +146,7 @@ class ScopeComparison:
                 yield Gap("label", parting.rule, " -> ".join(x.label for x in parting.ends if x))
                 continue
             alike = (kind == parting.kind and cause.is_like(other) for kind, other in known)
+            # The index of the first known cause that is alike, or else the next free index.
             groups[signature] = [*alike, True].index(True)
             if groups[signature] == len(known):
                 known.append((parting.kind, cause))
@@ -178,6 +180,7 @@ class ScopeComparison:
         self, run: list[SharedOutcome], parting: Divergence, cause: Origin
     ) -> results.VersionDifference:
         """Build the report entry for a divergence, with its run and a case file per version."""
+        # `ends`, `moves` and `shown` each hold the old version's entry, and then the new one's.
         moves = [[(each.step, each.ends[side]) for each in run] for side in (0, 1)]
         for own, end in zip(moves, parting.ends, strict=True):
             if parting.step and end and not end.has_raised:
@@ -233,6 +236,7 @@ def as_case_steps(
     for at, (step, end) in enumerate(moves, 1):
         before = {key: shown[at - 1].get(key) for key in shown[at]}
         if at == len(moves):
+            # A new object equals no value, so these fields count as changed.
             before |= dict.fromkeys(apart, object())
         yield ScopeStep(step, end.label, scope_cases.new_values(before, shown[at]))
 

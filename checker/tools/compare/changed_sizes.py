@@ -55,6 +55,7 @@ class Reachable:
     @cached_property
     def states(self) -> list[tuple[str, ...]]:
         """Each state that was found, with its variables as strings."""
+        # A row holds, for each variable, an index into the list of that variable's values.
         texts = [list(map(shown, values)) for values in self.run.tables.values]
         return [tuple(map(getitem, texts, row)) for row in self.run.rows]
 
@@ -62,8 +63,10 @@ class Reachable:
         """Return how many of these states `other` lacks, and the shortest run to one of them."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]
+        # The search is breadth first, so the state with the lowest index is the nearest.
         rows = self.run.path_to(min(own, default=0))
         way = [first_move(self.run.tables, *pair) for pair in pairwise(rows)]
+        # A trace has to name an invariant. None is violated here, so it gets a blank one.
         return len(own), trace_of_moves(self.model, way, InvariantReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:

@@ -179,6 +179,8 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
     A scope that one version lacks is noted in `result` instead. An unknown name is an error.
     """
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
+    # A colon adds settings to a scope's name. An open search is taken without any, and gets
+    # `FEWER_ACTS` below.
     default = dict.fromkeys(
         each.name
         for each in listed
@@ -200,6 +202,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Itera
 
 def _is_counted(scope: Any) -> bool:  # noqa: ANN401 - a `Scope` of either version
     """Return whether a scope is a counted one. In old versions, those were the default scopes."""
+    # A counted scope has a record of how often each invariant's precondition is met in it.
     return bool(getattr(scope, "is_counted", scope.level == "quick"))
 
 
@@ -295,6 +298,7 @@ def merge_by_cause(differences: Iterable[VersionDifference]) -> list[VersionDiff
     shortest example run, preferring one from a scope.
     """
     found: list[VersionDifference] = []
+    # The best example comes first, and later ones are merged into it.
     for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):
         for at, kept in enumerate(found):
             if kept.cause.is_like(each.cause) and (kept.kind == each.kind or not each.scopes):

@@ -163,6 +163,8 @@ class Product:
         successors = Successors(reads, writes, lambda step, read: self.joints[step].evaluate(read))
         first, wanted = tuple(self.initial.values()), {*groups.values()}
         parents: dict[Row, tuple[Row, SharedOutcome] | None] = {first: None}
+        # An entry is a state, the results of all steps in its parent, and the step that led to it.
+        # With those, `Successors` evaluates only the steps whose inputs that step wrote.
         queue = deque([(first, *successors.nothing)])
         while wanted:
             row, inherited, moved = queue.popleft()
@@ -216,6 +218,7 @@ class Joint:
     def _rule(self, *numbers: int) -> list[Outcome]:
         """Return the outcomes that both versions agree on, as the rule of a `Step`."""
         answer = self.evaluate(numbers)
+        # `answer[0]` is `answer.agreed`. Each outcome gets the new version's label.
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def evaluate(self, numbers: Row) -> JointResult | None:
@@ -286,6 +289,7 @@ class JointStep(Joint):
         there = [each for each in steps if each is not None]
         self.name, self.rule = there[-1].name, there[-1].rule_name
         self.writes = union(each.writes for each in there)
+        # A version that does not write a variable keeps its value, so that must be read too.
         kept = [name for name in self.writes if not all(x and name in x.writes for x in steps)]
         self.reads = union((*each.reads, *kept) for each in there)
         if all(each.guard for each in there):
@@ -317,6 +321,7 @@ class JointStep(Joint):
         paired: set[int] = set()
         for ends, is_loose in possible_pairings(old, new):
             fresh = sum(id(each) not in paired for each in ends)
+            # An exact match needs one outcome that is not paired yet, and a loose match needs two.
             if fresh <= is_loose:
                 continue
             numbers, places = self._compare_writes(states, ends)

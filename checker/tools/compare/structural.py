@@ -40,6 +40,7 @@ def split_by_field(place: PathChange) -> Places:
     Any other difference is returned unchanged.
     """
     kinds: tuple[type, type] = type(place.before), type(place.after)
+    # Each version has classes of its own, so ancestors are compared by name.
     old, new = ({each.__name__ for each in kind.__mro__} for kind in kinds)
     if not (old < new or new < old):
         return (place,)
@@ -81,6 +82,7 @@ class ValueComparer:
         known = self._known.get(key)
         if known is None:
             known = self._known[key] = tuple(self._nested_differences(old, new)), old, new
+        # The cached differences (`known[0]`) have paths relative to the two values.
         return known[0] and tuple(each._replace(path=path + each.path) for each in known[0])
 
     def is_opaque(self, value: object) -> bool:
@@ -114,6 +116,7 @@ class ValueComparer:
         left = dict(new.items())
         found: list[PathChange] = []
         for key, value in old.items():
+            # A key of the old version's class equals no new key, so it is matched by structure.
             alike = (each for each in left if not self.diff(key, each))
             other = left.pop(key if key in left else next(alike, ABSENT), ABSENT)
             if self.diff(value, other):

@@ -104,6 +104,7 @@ class SpecVersion:
 
     def forget_steps(self) -> None:
         """Clear this version's cache of client script steps, so that their rules run again."""
+        # Only older versions have this file. They cache in its function `_play`.
         if (self.root / "checker/world/clients/steps.py").is_file():
             self["_play"].cache_clear()
         else:
@@ -148,6 +149,7 @@ class SpecVersion:
         """Return the name of the variant of a scope that has this version's repairs."""
         if not self.repairs:
             return scope
+        # `repaired_scope` returns a tuple that begins with the name.
         name: str = self["repaired_scope"](self["scope_named"](scope), self.repairs)[0]
         return name
 
@@ -315,6 +317,7 @@ def open_versions(
     """
     with ExitStack() as stack:
         given = [(name, locate_or_extract(name, stack)) for name in (old, new)]
+        # A name without a folder is that of a defect or a remedy.
         if new is None and given[0][1] is None:
             given.reverse()
         sources = Sources(*(root or working_copy() for _, root in given))

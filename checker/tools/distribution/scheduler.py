@@ -199,6 +199,7 @@ class Scheduler:
 
     def _on_progress(self, event: tuple[float, str]) -> None:
         """Remember the latest progress that a worker has published."""
+        # Dask passes an event as (timestamp, message).
         self._progress = event[1]
 
     def run_all(

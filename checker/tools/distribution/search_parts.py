@@ -108,6 +108,7 @@ def merge_broken_reports(whole: Model, reports: Sequence[Report]) -> Report:
     That is the shortest one. Ties are broken by the order of steps and outcomes.
     """
     traced = [(_moves_of(whole, each.trace), each.trace, each) for each in reports if each.trace]
+    # `each[0]` is the list of moves.
     moves, trace, report = min(traced, key=lambda each: (len(each[0]), each[0]))
     shortest = (each for found, _, each in traced if len(found) == len(moves))
     broken = {

@@ -56,6 +56,7 @@ def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
     judged = tuple(
         invariant.name for invariant in searched_invariants().values() if invariant.clause in ids
     )
+    # `HARMS` are the guarantees to clients. They are the last resort.
     own = tuple(each for each in judged if each not in HARMS)  # a harm is about many rules
     return (
         own

@@ -198,6 +198,7 @@ def describe_chapter(name: str) -> Facts:
 def describe_protocol_bug(name: str) -> Facts:
     """Describe a bug of the protocol with its findings, or another bug of Malachi."""
     subject = SUBJECTS[name]
+    # One line for each of its counterexamples, by name.
     lines = finding_lines(subject)
     yield "the bug", subject.title
     yield from ((what[0].lower() + what[1:], said) for what, said in facts_of(subject).items())

@@ -104,6 +104,7 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
     if request.swap and walk.beside:
         walk.swap_rules()
     end = f"{counted(steps, 'step')}, to: {readable(last.text)}"
+    # The link to the run as it was, in case the request has branched away from it.
     left = str(replace(before, at=steps, state="")), end
     return replace(
         screen_of(walk),
@@ -238,6 +239,7 @@ def saved_failure(walk: Walk, path: Path) -> list[ShownViolation]:
     subject, found = walk.subject, walk.subject.failure
     if found is None or path[0] is not subject.stepper_for(subject.rule).first:
         return []
+    # `path[0]` is the initial state, and `path[n]` has the id (token) of step n.
     taken = tuple(each.token for each in path[1 : found.step + 1])
     return [spec_rule_violation(*found)] * (taken == subject.recorded[: found.step])
 
@@ -249,6 +251,7 @@ def panels_of(walk: Walk) -> list[Panel]:
     are compared, there are two panels, which highlight how their states differ.
     """
     stage, past = walk.stage, walk.past
+    # What to compare with: the run under the other rules, or else this run one step earlier.
     path, notes = walk.replay_under(walk.beside) if walk.beside else (past[:-1] or past, [])
     beside = walk.subject.stepper_for(walk.beside or walk.rule)
     clusters = (drawn_cluster(stage, past), drawn_cluster(beside, path))
@@ -350,6 +353,7 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
 
 def cost_of(violation: Violated, rule: str) -> str:
     """Return what users see of the finding or assumption behind a violation; "" if it has none."""
+    # Reduce a heading such as `F6 title`, or the rules `F6-remedy`, to the id `F6`.
     match evidence_named((violation.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
         case (
             Finding(invariant=invariant, seen_as=cost)
@@ -365,7 +369,9 @@ def guide_of(walk: Walk) -> Guide | None:
     lesson, planned = walk.subject.lesson, walk.subject.recorded
     if lesson is None or walk.rule != walk.subject.rule:
         return None
+    # A lesson's run is its `given` steps, and then one step for each task.
     taken, done = walk.tokens[: walk.at], walk.at - len(lesson.given)
+    # The first step at which the reader has left that run, if any.
     back = next((at for at, each in enumerate(taken) if planned[at : at + 1] != (each,)), None)
     if back is not None:
         said = "That can happen too, but the lesson goes another way. Look around, or go back."

@@ -243,6 +243,7 @@ class Terminal:
         """Execute the typed commands until the input ends or the user quits."""
         self.write([*self.opening_lines(), LOG_KEYS if self.screen.is_log else KEYS])
         for line in typed:
+            # `g3` is read as `g 3`.
             key, _, rest = re.sub(r"(?i)^([agr])(?=\d)", r"\1 ", line.strip()).partition(" ")
             if key.lower() in {"q", "quit", "exit"}:
                 return

@@ -97,6 +97,7 @@ def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> t
 def _module_mutants(page: Module) -> Iterator[Mutant]:
     """Yield the named mutants of one module, without those that duplicate another."""
     for place, function, nodes, operators in _parts_to_mutate(page):
+        # The empty edit stands for the original, so a mutant that changes nothing is dropped.
         seen = {_dedup_key(page, place, function, Edit(0, 0, ""))}
         counts: Counter[str] = Counter()
         for operator in operators:
@@ -122,6 +123,7 @@ def _dedup_key(page: Module, place: str, function: Function, edit: Edit) -> str:
 def changed_function(page: Module, function: Function, edit: Edit) -> str:
     """Return the source of one function with an edit applied, including its indentation."""
     start, end = page.start(function), page.end(function)
+    # The edit's positions count from the start of the module. Shift them to the function's line.
     margin = start - function.col_offset
     inner = Edit(edit.start - margin, edit.end - margin, edit.text)
     return inner.apply_to(page.source[margin:end]) if edit.end else page.source[margin:end]
@@ -131,6 +133,7 @@ def _parts_to_mutate(
     page: Module,
 ) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
     """Yield the parts of a module to mutate, with their operators: constants, then functions."""
+    # Constants belong to no function, so an empty one stands in.
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS
@@ -228,6 +231,7 @@ def renamed_definition(mutant: Mutant, number: int) -> str:
             break
     first = min([node, *getattr(node, "decorator_list", [])], key=lambda each: each.lineno)
     start = page.source.rfind("\n", 0, page.start(first)) + 1
+    # The edit moves the end of the definition by this many characters.
     length = len(mutant.source) - len(page.source)
     text = mutant.source[start : page.end(node) + length]
     if isinstance(node, ast.FunctionDef | ast.ClassDef):

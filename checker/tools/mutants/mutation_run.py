@@ -449,6 +449,7 @@ def within_budget(catchers: Sequence[Catcher]) -> list[Catcher]:
 
 def is_importable(mutant: Mutant) -> bool:
     """Return whether a mutant's module still imports; only changes outside functions are tried."""
+    # A mutant is named `module:function:operator:number`.
     if mutant.name.split(":")[1] != OUTSIDE:
         return True
     return loads_cleanly(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))

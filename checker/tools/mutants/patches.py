@@ -116,6 +116,7 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
     Return None for a change outside any function.
     """
+    # The second part of a mutant's name is its function.
     if mutant.name.split(":")[1] == OUTSIDE:
         return None
     page, edit = mutant.page, mutant.edit
@@ -149,6 +150,7 @@ class CoverageProbes:
             self._patches += _module_patches(page.name, reporting_to(self._taken, code))
 
     def _label_statements(self, page: Module, function: ast.FunctionDef) -> Labels:
+        """Add a function's statements to `known`; return the index that each probe is to report."""
         labels = {}
         for branch in branches_in(function):
             if branch.kind is Kind.STATEMENT:

@@ -78,6 +78,7 @@ def sidebar(pages: Collection[str]) -> Sidebar:
     groups[0] = caption, entrances | first_pages
 
     generated = {name: title for name, title in EVIDENCE.items() if name in pages}
+    # The generated pages come before the index's last group.
     groups.insert(-1, ("Evidence", generated))
     return dict(groups)
 

@@ -18,6 +18,7 @@ def inline_nodes(parts: Iterable[Inline]) -> list[nodes.Node]:
         if isinstance(part, nodes.Node):
             found.append(part)
         else:
+            # After the split, the text between backticks is at the odd places.
             pieces = enumerate(CODE.split(part))
             found += [code(text) if at % 2 else nodes.Text(text) for at, text in pieces if text]
     return found

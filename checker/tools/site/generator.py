@@ -189,6 +189,7 @@ def _fold_sidebar(
     _app: Sphinx, _name: str, _template: str, context: dict[str, Any], _document: object
 ) -> None:
     """Fold the groups of the sidebar, except the first one and that of the current page."""
+    # The parts alternate: a group's caption, and then its links.
     html, *parts = CAPTION.split(context["furo_navigation_tree"])
     for place, (caption, links) in enumerate(zip(parts[::2], parts[1::2], strict=True)):
         state = " open" if place == 0 or "current-page" in links else ""

@@ -55,6 +55,7 @@ def index_groups(root: Path) -> dict[str, dict[str, str]]:
     found: dict[str, dict[str, str]] = {}
     heading, depth = "", 0
     for before, token in pairwise(MarkdownIt().parse((root / INDEX).read_text("utf-8-sig"))):
+        # `nesting` is 1 for an opening tag and -1 for a closing one. Only links in a list count.
         depth += before.nesting if before.tag == "li" else 0
         if before.type == "heading_open":
             heading = token.content

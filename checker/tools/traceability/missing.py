@@ -49,6 +49,8 @@ def missing_mentions(root: Path) -> Iterator[str]:
 
 def missing_draws() -> Iterator[str]:
     """Yield a line for each argument of a call for which random scenarios cannot draw a value."""
+    # `DRAWN` has the calls that are drawn as a whole. For the others, `ARGUMENTS` has a generator
+    # for each argument's name.
     for name in sorted(CALLS.keys() - DRAWN.keys() - {"open"}):
         for each in sorted(CALLS[name].arguments.keys() - ARGUMENTS.keys()):
             file = "checker/conform/frontend/scenarios/arguments.py"
@@ -70,6 +72,7 @@ def missing_scopes() -> Iterator[str]:
     repaired = (each for each in SCOPES if parse_name(each.name).repairs)
     for name, scopes in (("open-NAME", default), ("open-NAME-repaired", repaired)):
         all_settings = (settings_named(each.name) for each in scopes)
+        # `anytime` has the kinds of acts that an open search may choose at any step.
         named = {kind for it in all_settings if it and it.script for kind in it.script.anytime}
         for kind in (each for each in kinds_of_acts() if each not in named):
             yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"

@@ -274,6 +274,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
     That is a scope in which its precondition is met, usually the smallest.
     """
     found: dict[str, Scope] = {}
+    # An invariant whose precondition no counted scope meets gets its defect's scope.
     for fault in DEFECTS_BY_NAME.values():
         scope = scope_named(fault.scope)
         if why_never_met(fault.caught_by) and scope is not None:
@@ -288,6 +289,8 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
             ):
                 found[invariant.name] = scope
     found |= {invariant: it for invariant, name in MET_IN_DEEP.items() if (it := scope_named(name))}
+    # The invariants of the repairs go by the recorded counts. The smallest scope comes last, and so
+    # wins.
     for scope in sorted(SCOPES, key=recorded_states, reverse=True):
         counts = recorded_counts().get(scope.name, {})
         found |= {
@@ -295,6 +298,7 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
             for invariant in OF_REPAIRS
             if invariant in counts and counts[invariant].met != "0"
         }
+    # A guarantee to clients has a witness: a defect that violates it, and the scope for that.
     found |= {invariant: it for invariant in HARMS if (it := scope_named(witness_of(invariant)[1]))}
     return (NegatedInvariant(invariant, scope) for invariant, scope in sorted(found.items()))
 

@@ -250,6 +250,8 @@ def pytest_id(test: SourcePlace) -> str:
 
 def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
     """Return whether a mutant changes one of these functions, classes or modules."""
+    # The name is `module:function:...`, or `module:Class.method:...`. A place at line 1 stands for
+    # its whole module.
     words = mutant.name.split(":")[1].split(".")
     page = mutant.page.file
     return any(

@@ -88,6 +88,7 @@ def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
 
 
 def test_a_sample_broker_may_refuse_invalid_options_with_an_error_reply(tmp_path: Path) -> None:
+    # The sample raises for such options. This variant replies with an error instead.
     raised = "raise ValueError("
     words = '"brokers, replication_factor and segment_max_bytes must not be empty")'
     sample = changed(
@@ -127,6 +128,7 @@ def test_a_skeleton_that_refuses_to_open_by_a_reply_shows_no_state_with_it(
         pytest.skip(f"{program} is not installed: apt-get install {PACKAGES[program]}")
     (tmp_path / name).write_text(changed(skeleton.text(), *REFUSING[language]), "utf-8")
     call = {"type": "call", "id": 1, "broker": "a", "op": "open", "args": {}, "now": 0}
+    # `show` asks for the state with the reply, but there is no broker whose state could be sent.
     lines = [{**call, "show": True}, {"type": "bye"}]
 
     done = subprocess.run(

@@ -160,6 +160,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     cases = exhaustive_suite("race", modest, PROFILES)
 
     assert (cases.covered, cases.left_out) == (cases.total, ())
+    # Each transition gets a scenario of its own, which first leads to its state.
     assert len(cases.scenarios) == cases.total > 0
     assert max(len(one.steps) for one in cases.scenarios) == 10
     assert failing(bench, cases) == []
@@ -168,6 +169,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
 def test_unplayable_transitions_are_counted_by_reason(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     modest = replace(welcome.capabilities, load=False)
+    # One adapter lacks a call, and the others have their own hash for placement or for keys.
     plain = replace(welcome, ops=welcome.ops - {"request_rolls"})
     hashed = replace(welcome, capabilities=replace(modest, placement="oracle"))
 
@@ -242,6 +244,7 @@ def test_an_adapter_that_loads_a_state_wrongly_fails_before_any_call() -> None:
 
 def test_a_fork_that_shares_state_with_its_original_fails() -> None:
     front = Frontend(Options((Broker("b1"),)), vnodes.single())
+    # The topic is created on the fork f1, so the original must not have it afterwards.
     steps = (Load("base", front), Fork("f1", "base"), created(), StateCheck("base"))
 
     found = judged(*steps, adapter=Sharing(reference_adapter().operations, {}))

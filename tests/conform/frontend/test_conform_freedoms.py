@@ -135,6 +135,8 @@ SEED = step("seed_unrecovered_range", 'range = ["t", 0], min_seq = 1')
 
 
 def test_an_unanswered_produce_may_leave_the_end_of_the_range_known_or_unknown() -> None:
+    # `UNLEARNED` is the variant that takes the end for unknown. Once a store has answered the
+    # batch, that is no longer allowed.
     planned, answered = (of_text("own", CASE + each + SEED) for each in (PLAN, PLAN + ANSWER))
 
     assert judged(planned) is None
@@ -147,6 +149,7 @@ def test_freedoms_name_calls_of_the_protocol_and_rules_that_are_written() -> Non
     for freedom in FREEDOMS:
         assert freedom.calls <= OPERATIONS.keys()
         assert [clause_of(each).id for each in freedom.clauses] == list(freedom.clauses)
+    # `LEAST` has the smallest valid values of some arguments, by call.
     for call, least in LEAST.items():
         assert least.keys() <= OPERATIONS[call].arguments.keys()
 

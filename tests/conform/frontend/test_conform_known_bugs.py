@@ -109,6 +109,7 @@ def test_each_bug_with_scenarios_has_a_symptom():
 def test_the_report_has_one_cause_for_a_bug_and_names_it(gap):
     (cause,) = causes_of(gap)
 
+    # Taken alone (`own_key`), the walks' mismatches would be causes of their own.
     assert len({each.finding.own_key for each in gap}) > len(GAP)
     assert [len(each.failures) for each in gap] == [1, 1, 1, 1]
     assert (cause.mistake.name, cause.clause, len(cause.shown)) == ("gap-before-empty", "RDG-5", 4)
@@ -125,6 +126,7 @@ def test_a_list_that_was_written_without_the_walks_covers_the_bug_in_them(gap, t
 
 @pytest.mark.slow
 def test_an_entry_with_the_own_cause_of_a_walk_still_covers_it(gap):
+    # `key` is the cause after a mismatch is traced to a known bug, and `own_key` that before.
     finding = next(each.finding for each in gap if each.finding.key != each.finding.own_key)
     rule_id, signature, rule = finding.own_key
     entry = KnownFailure("walk-history-1", signature, "a reason", "an issue", TODAY, rule_id, rule)
@@ -151,12 +153,14 @@ def test_a_walk_that_is_played_alone_is_traced_to_its_bug(bug, adapter, walk):
 def test_another_defect_in_the_state_of_a_bug_keeps_its_own_cause():
     (result,) = results_of(paging(drop_the_fourth_skip), walks=[12])
 
+    # The mismatch looks like the bug, but this adapter passes the bug's own scenarios.
     assert result.finding.suspects == ("gap-before-empty",)
     assert (result.finding.bug, result.finding.key) == ("", result.finding.own_key)
 
 
 @pytest.mark.slow
 def test_a_defect_that_is_wider_than_a_bug_is_reported_as_that_defect():
+    # D30 serves any range whose end is unknown. The bug `mute-ancestor` concerns only ancestors.
     scenarios = (*MUTE, "cross-an-unrecovered-range-serves-no-page")
 
     (cause,) = causes_of(results_of(faulty_broker_named("D30").adapter(), scenarios))

@@ -58,6 +58,7 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
 def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden) -> None:
     place = PathChange("state.heads[t.0]", allowed, observed)
 
+    # Step 0, a read of the frontend "a", with no description and no rule.
     finding = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
     golden("conform run", finding.cause.rule)
@@ -74,6 +75,7 @@ def test_a_random_run_continues_after_its_first_failure() -> None:
 
     result = run_scenario(bench, walk("roll", 0), "L3")
 
+    # The defect is in both calls. A run that stopped at once would show only one.
     assert {each.finding.op for each in result.failures} == {"record_seal", "record_fence"}
 
 
@@ -86,6 +88,7 @@ def test_a_random_run_continues_after_its_first_failure() -> None:
     ],
 )
 def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, golden) -> None:
+    # `also` has to be a list of complete entries. Each of these values is malformed.
     path = tmp_path / "known.toml"
     path.write_text(
         '[[known]]\nid = "a"\nsignature = "s"\nclause = ""\nrule = "r"\nreason = "why"\n'

@@ -43,6 +43,7 @@ def test_a_new_adapter_in_every_language_has_the_first_verdict_of_the_page(
     limits = ("--start-ms", "120000", "--turn-ms", "60000")
     code = run(["conform", "run", "--config", str(tmp_path / CONFIG), *limits])
 
+    # The section's code block has two commands, and `shown` is the output of the second.
     _, (_, shown) = typed(section(GUIDE, "The first report").split("```")[1].partition("\n")[2])
     assert code == Exit.UNDETERMINED
     assert is_shown(shown.partition("\n")[2], capsys.readouterr().out.partition("\n")[2])

@@ -95,6 +95,7 @@ def test_each_run_queries_the_hash_oracles_again_and_gives_the_same_transcript()
     assert first[0] is None
     assert first == second == third
     asked = [message["op"] for _, message in first[1] if message["type"] == "call"]
+    # One query for each of the keys a to d, and one for the segment of each child range.
     assert asked.count("position") == 4
     assert asked.count("rank") == 2
 
@@ -134,6 +135,7 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
 
     adapter = Hashing(repeat(7))
     adapter.operations = {**OPERATIONS, "produce": replace(operation, run=backwards)}
+    # The batch number `at`, from 0, fails. That ends the call.
     faults = (Injected("replicate", at, Failed("no")),)
     keys = tuple(bytes([number]) for number in range(12))
     steps = (opened(), created(), SPLIT, replace(produced(*keys), faults=faults))
@@ -147,6 +149,8 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
 def test_an_adapter_with_malachis_hash_gets_no_oracle_queries() -> None:
     knowledge = OracleAnswers(Capabilities())
 
+    # A run gets its oracles, an unopened frontend and a predictor of calls. The last two are the
+    # same for any brokers, so they depend on no oracle.
     one, blank, foresee = knowledge.begin_run((Broker("b1"),))
     _, same, again = knowledge.begin_run((Broker("b2"),))
 

@@ -133,6 +133,7 @@ def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path
     lines = recorded(case, compose_rules(functions))
     replayed = replay_paths([written(tmp_path, lines, "own")])
 
+    # The last reading really changes this run, and yet both checks accept every call.
     assert lines != recorded(case, compose_rules(functions[:-1]))
     assert replayed.agree == len(WRITTEN) + len(RUNS[names])
     assert judged(of_text("own", case), **runs) is None
@@ -162,6 +163,7 @@ def test_a_mismatch_fails_over_the_wire_and_is_named_in_a_recording(
     """[RDG-20, RDG-41]"""
     case = case_of([*steps, consume(1)])
     lines = recorded(case, fault)
+    # The known deviation excuses only the implementation that it is listed for.
     stranger = [lines[0] | {"implementation": "another"}, *lines[1:]]
 
     assert [each.deviation for each in replay_paths([written(tmp_path, lines, "own")]).known] == [

@@ -63,6 +63,7 @@ def bench_of(adapter: ReferenceAdapter) -> Bench:
 @pytest.fixture(scope="module")
 def played() -> dict[str, PlayResult]:
     """The default run, without the selected walks."""
+    # `newest` is the reference with all known differences of the broker in production.
     bench = bench_of(newest())
     scenarios = [*shipped_scenarios(), *walks(PROFILES, 3, 0)]
     return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
@@ -90,6 +91,7 @@ def test_each_defect_of_the_production_like_broker_is_reported_once(played, gold
 
     causes = group_by_cause(weighed, find_shared_defects(results, "L3"))
 
+    # The eight scenarios of `FAULTS` have four causes.
     assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
     golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
 
@@ -134,6 +136,7 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
     before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
     after = bench_of(mended).play(played_run, played_run.steps, level)
 
+    # Neither run has a mismatch (`finding`). `bugs` says whether the frontend showed the fix.
     assert (before.finding, before.bugs[name]) == (None, False)
     assert (after.finding, after.bugs[name]) == (None, True)
 

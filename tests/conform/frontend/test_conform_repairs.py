@@ -40,6 +40,7 @@ def statuses(bench):
 
 
 def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
+    # A probe is a scenario that detects a repair. `OUTSIDE` has those that are in no frontend.
     assert {each.repair for each in probes()} == REPAIRS.keys() - OUTSIDE.keys()
 
 
@@ -105,6 +106,7 @@ def test_repairs_do_not_excuse_a_defect(name, repairs):
 
 
 def test_a_broker_that_replays_nothing_has_no_repair_unless_it_fetches():
+    # D34 does not apply commands again after a refresh. That must not be taken for a repair.
     assert bench_of(faulty_broker_named("D34").adapter()).detect_repairs("L3").repairs == set()
 
 
@@ -112,6 +114,7 @@ def test_the_messages_of_a_repaired_broker_fit_the_schema():
     bench = with_repairs(*EVERY, keep_lines=True)
     bench.detect_repairs("L3")
 
+    # These probes have the messages that repairs add, as the first assertion confirms.
     played = [bench.play(each.scenario, each.scenario.steps, "L3") for each in probes()[3:6]]
 
     validator = jsonschema_rs.Draft202012Validator(protocol_schema())

@@ -104,6 +104,7 @@ def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a
     golden,
 ) -> None:
     lines = terminal.report_lines(summary(is_whole=False))
+    # The line which says that 7 of 12 scenarios were played.
     (said,) = [line for line in lines if re.fullmatch(r"\D+7\D+12\D+", line)]
     golden("conform run", said)
     for is_whole in (False, True):
@@ -271,6 +272,7 @@ def test_adapter_output_cannot_break_the_markdown_table() -> None:
     lines = markdown.markdown_report(summary()).splitlines()
 
     rows = [line for line in lines if line.startswith("| ")]
+    # Two rows of heading and four causes, each with four cells.
     assert len(rows) == 2 + 4
     assert all(line.replace("\\|", "").count("|") == 5 for line in rows)
     assert not any(line.startswith("::") for line in lines)

@@ -39,6 +39,8 @@ def with_call(name: str, **changed: object) -> ReferenceAdapter:
     return reference_adapter({**OPERATIONS, name: operation}, "changed")
 
 
+# `judged` plays steps on an adapter, by default the reference, and returns the first mismatch or
+# None. `Injected(kind, n, answer)` replaces the answer to a call's request number n of that kind.
 STEPS: tuple[Step, ...] = (
     opened(),
     BrokerCall("f1", "journal"),
@@ -221,6 +223,7 @@ def test_options_outside_their_domain_may_be_refused_by_a_crash() -> None:
 
 def test_another_offset_in_an_answer_is_adopted() -> None:
     """[PRD-23] The primary's word counts."""
+    # The batch is stored (True), but the answer says that its last offset is 41.
     moved = replace(produced(b"a"), faults=(Injected("replicate", 0, Appended(Offset(41)), True),))
 
     assert judged(opened(), created(), moved, produced(b"a")) is None

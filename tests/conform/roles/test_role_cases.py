@@ -83,6 +83,7 @@ def test_a_step_that_can_happen_with_no_program_is_refused(step, command, tmp_pa
     [(deliver("f1 -> b1: Fence #1"), Exit.OK), (damage("b1", 5), Exit.UNDETERMINED)],
 )
 def test_a_message_may_be_left_out_but_a_fault_may_not(step, code, tmp_path, capsys):
+    # Neither step can happen: no fence was sent, and there is no segment 5.
     assert run([*AS_ROLE, write_case(tmp_path, step)]) == code
     assert "step 7" in capsys.readouterr().out
 
@@ -90,6 +91,7 @@ def test_a_message_may_be_left_out_but_a_fault_may_not(step, code, tmp_path, cap
 @both_commands
 @pytest.mark.parametrize("node", ["f1", "v1", "b1", "c1"])
 def test_a_case_whose_final_reading_fails_is_undecided(node, command, tmp_path, capsys):
+    # `SERVE` ends with a read, which needs every node but the coordinator.
     fails = node != "c1"
     case = write_case(tmp_path, f'type = "Stop"\nnode = "{node}"', SERVE)
 

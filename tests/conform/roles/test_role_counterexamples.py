@@ -64,6 +64,7 @@ def test_the_reference_passes_a_stored_run_in_each_revision_that_plays_it(name):
 def mutants_of_frozen_roles(revision, names, folder):
     """Return the mutants after which some runs are named, by the names of those runs."""
     folder.mkdir(parents=True)
+    # A run's name begins with `mutant-MODULE-`.
     # Making mutants is slow, so only the modules that the names mention are unpacked.
     for module in {name.split("-")[1] for name in names}:
         text = frozen(revision).texts[f"reference/target/{module}.py"]

@@ -252,6 +252,7 @@ def test_a_vnode_that_places_each_head_by_the_default_policy_is_noticed(tmp_path
 
 
 def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_path):
+    # The mistake: it seals a topic while a retired range still has an active segment.
     def hasty(node, event):
         asked = getattr(event, "message", None)
         if isinstance(asked, m.Operate) and isinstance(asked.command, SealTopic):
@@ -402,6 +403,7 @@ def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name
 
 
 def test_a_store_fails_whose_short_copy_locates_a_batch_that_it_has(tmp_path):
+    # The mistake: it answers from its own copy, even if that ends before the seal.
     def step(node, event):
         match event:
             case Delivery(sender, m.Locate(request, segment)) if segment.id in node.copies:

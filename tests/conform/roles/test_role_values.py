@@ -98,6 +98,7 @@ def test_a_run_is_selected_for_a_mutant_that_the_fixed_ones_miss():
     (mutant,) = (it for it in porting_mutants() if it.name == "store:heal:as_str:1")
     mutated = MutatedRole(mutant, "store")
 
+    # Only the last run kills the mutant. The number is the budget for added runs.
     assert select("store", runs, [mutated], 10_000) == [runs[-1]]
     assert mutated.outcome is Outcome.KILLED
     assert select("store", runs, [mutated], 1) == []

@@ -226,6 +226,7 @@ def test_a_hostile_reply_is_reported_in_bounded_time_and_memory(
     server: Server, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
     server.say, said = SAID[name]
+    # The first call resets the peak, so the second gives what the process holds now.
     started, held = time.monotonic(), (peak(), peak())[1]
 
     code = judged(server, turn_ms=250 if "error/timeout" in said else 60_000)

@@ -158,6 +158,8 @@ def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before(golden
 
 
 def test_encoding_one_refusal_does_not_affect_how_a_later_one_is_checked() -> None:
+    # Another refusal is encoded between two runs. The second must still reject a state that comes
+    # with a refused `open`.
     passed(replied(), REFUSED)
     OPERATIONS["open"].reply.encode(InvalidArgument("replica_set", "has changed"))
 

@@ -36,6 +36,7 @@ def edit(file, name, code):
     tree = ast.parse(file.read_text("utf-8"))
     named = (x for x in ast.walk(tree) if isinstance(x, ast.FunctionDef | ast.ClassDef))
     node = next(each for each in named if each.name == name)
+    # A function's first statement is its docstring.
     at = 1 if isinstance(node, ast.FunctionDef) else len(node.body)
     node.body[at:at] = ast.parse(code).body
     file.write_text(ast.unparse(tree), "utf-8")
@@ -150,6 +151,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
     edit(copy / "checker/model/malachi/mechanisms/rolling.py", "time_out", "return ()")
     only = ("--scenario=roll-somebody-elses-seal", "--scenario=roll-a-fence-is-awaited-*")
 
+    # The small scope, but with `faults=1`.
     code, report = compared(ROOT, copy, f"{SMALL[:-1]}1", *only, "--skip=findings", "--out", out)
 
     told = [(x["cause"]["function"].split(".")[-1], x["kind"]) for x in report["differences"]]
@@ -166,12 +168,15 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
     verdicts = {(x["suite"], x["old"] == "pass", x["new"] == "pass") for x in report["scenarios"]}
     assert "roll-a-fence-is-awaited-for-a-while" in {x["name"] for x in report["scenarios"]}
     assert verdicts == {("old", True, False), ("new", False, True)}
+    # This checkout is the old version, so the old cases pass here, and a new one fails.
     assert [run(["run", str(each)]) for each in out.glob("*-old.toml")] == [0] * 4
     assert run(["run", str(out / f"difference-{at + 1}-new.toml")]) == 1
 
 
 @pytest.mark.slow
 def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
+    # Edits that show in no run: a branch that is never taken, a new field, a weaker invariant, a
+    # step's label, a new rule, and the findings that a scope tolerates.
     edit(copy / "reference/rolling.py", "record_seal", "if end_offset > 99: end_offset = 99")
     edit(copy / "reference/frontend.py", "Frontend", "epoch: int = 0")
     edit(copy / "spec/laws/rolling.py", "a_sealed_length_is_what_closing_answered", "return True")

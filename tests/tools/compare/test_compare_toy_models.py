@@ -68,6 +68,8 @@ def test_reported_differences_match_a_brute_force_comparison_of_runs():
         found = parted(graph(old), graph(new))
 
         for kind, runs in (("removed", before - after), ("added", after - before)):
+            # `found` counts the shared steps before the one that differs. A replaced outcome is
+            # both removed and added.
             depths = [found[each] + 1 for each in (kind, "replaced") if each in found]
             assert min(depths, default=None) == min(map(len, runs), default=None)
         seen |= found.keys() or {"nothing"}
@@ -101,6 +103,7 @@ def test_guards_labels_and_exceptions_are_compared():
 
 
 def test_an_invariant_that_holds_in_only_one_version_is_a_difference():
+    # The new invariants are `bit <= 0` and "the bit rises". Both fail after one shared flip.
     states = [Law("low", "", "", ("bit",), most.__ge__) for most in (1, 0)]
     asks = (lambda *_: True, lambda _, before, after: before["bit"] < after["bit"])
     steps = [StepLaw("up", "", "", frozenset(), each) for each in asks]
@@ -187,6 +190,7 @@ def test_a_change_that_the_runs_do_not_cover_is_reported_as_a_gap(tmp_path, was,
 @pytest.mark.parametrize(("path", "subject"), [("laws/toy", "law"), ("freedoms", "suite")])
 def test_a_change_to_the_spec_is_always_reported_as_a_gap(tmp_path, path, subject):
     with folders(tmp_path, "n + by", "by + n", f"spec/{path}.py") as pair:
+        # Even if every probe of changed code has run.
         (gap,) = pair.sources.gaps(range(99), pair.new.has_imported)
 
     assert gap == Gap(subject, f"spec/{path}.py", "changes in rule")
@@ -199,6 +203,8 @@ def test_a_changed_condition_is_covered_once_it_was_true_and_false(tmp_path):
             assert len({each.module("reference.toy").rule(*given) for each in pair}) == 1
             missed += [x.reason for x in pair.sources.gaps(pair.sources.ran, pair.new.has_imported)]
 
+    # After the first call, the comparison was never true. After the second, `by` was never false.
+    # The third leaves no gap.
     assert [each.partition("never ")[2] for each in missed] == ["ran", "was false"]
 
 

@@ -68,6 +68,7 @@ def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
     build = scope_named(SMALL).build
 
     whole = moves_in(build())
+    # Three parts. The first `acts` acts of a run decide which of them searches it.
     parts = [moves_in(Part(number, 3, acts).narrow(build())) for number in (1, 2, 3)]
 
     assert set().union(*parts) == whole
@@ -79,6 +80,7 @@ def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
     ("name", "acts"), [("open-rolled:acts=2,faults=0", 2), ("open-pair:acts=2", 1), (SMALL, 2)]
 )
 def test_the_parts_give_the_counterexample_of_the_whole_in_whichever_order_they_end(name, acts):
+    # Built this way, the scope tolerates no known bug, and so has a counterexample.
     whole = search(model_with(name, {}))
 
     parts = [search(Part(number, 3, acts).narrow(model_with(name, {}))) for number in (1, 2, 3)]
@@ -94,6 +96,7 @@ def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
     task = ScopeSearch(SMALL, (), GIVEN, None, None, split_search(2, 2)[0])
     depth = task.report(None).depth
 
+    # `steps` is the length of a counterexample that another part has found.
     assert replace(task, steps=depth - 1).report(None) is None
     assert replace(task, steps=depth).report(None).verdict == "holds"
 
@@ -101,6 +104,7 @@ def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
 @pytest.mark.slow
 def test_parts_show_the_bugs_of_the_whole_and_a_listed_bug_has_to_occur_in_one(capsys, monkeypatch):
     scope = scope_named(SMALL)
+    # `but_for` names the known bugs that a search met and tolerated. One part meets only some.
     bugs = search(scope.build()).but_for
     assert {*search(split_search(2, 3)[0].narrow(scope.build())).but_for} < {*bugs}
 
@@ -220,6 +224,7 @@ def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
         return found.calls, found.judged, bugs, found.coverage.reached, found.coverage.pairs
 
     added = campaign("1", 0)
+    # Seven seeds from "1" on, in three ranges.
     for seeds in split_seeds("1", 7, 3):
         added.add(campaign(*seeds))
 

@@ -136,6 +136,7 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
 
 
 def test_a_rule_with_several_invariants_or_none_is_explained_itself():
+    # `look_up` returns an invariant, defect or finding (or None), and the id's other meanings.
     (_, (several,)), (_, (none,)) = look_up("plc-15"), look_up("[HEA-27]")
 
     invariants = dict(several.facts)["invariants"].split(", ")

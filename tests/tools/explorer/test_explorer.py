@@ -105,6 +105,7 @@ def test_a_random_walk_in_each_kind_of_scope_is_drawn_and_can_be_saved(name):
 
 
 def test_a_batch_on_its_way_to_a_follower_is_drawn_as_a_request():
+    # The ids of two steps of setup, a produce, and its batch's arrival at the primary.
     steps = (
         "the-start-goes-on~4bc1,the-start-goes-on~d429,an-act-begins~45cd,a-message-arrives~84cd"
     )
@@ -161,6 +162,7 @@ def test_a_branch_keeps_the_way_back_to_the_run_that_it_left():
     other = after(look(first.link, at=1).link, "f1.1 is lost")
 
     assert other.labels[2:] == ["f1.1 is lost on its way"]
+    # `left` has the link to the abandoned run, and its description.
     assert look(other.left[0]).link == first.link
     assert after(look(first.link, at=0).link, "f1 opens").labels == first.labels
 
@@ -181,6 +183,7 @@ def test_a_case_goes_on_after_the_reader_has_lost_one_of_its_messages():
 
     screen = after(begun, "the message plan1 is lost", "f1 calls read_consume")
 
+    # Both steps were taken, with no warning and no outcome other than the case expects.
     assert (screen.at, screen.notices, screen.noted) == (5, [], [])
 
 
@@ -216,6 +219,7 @@ def test_a_failing_conformance_run_opens_with_what_the_broker_did(tmp_path, gold
 
 
 def test_the_search_offers_the_shortest_way_from_here():
+    # The defect's shortest counterexample has three steps. Search for 60 s from after the first.
     screen = look("D02", at=1, search=60)
 
     assert len(screen.searched.way) == 2
@@ -228,6 +232,7 @@ def test_the_search_says_no_only_where_it_saw_every_state():
 
 
 def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
+    # D03 seals at the frontend's counter (1), and not at the fence's answer (2).
     screen = look(finished("lesson-2").link, beside="D03")
 
     assert "[1: f2.1.1 ✓]* |seal 2|* |fence 2|" in picture(screen, 0)
@@ -342,6 +347,8 @@ def test_a_file_that_windows_saved_opens_in_the_page():
 
 def test_the_terminal_steps_searches_compares_and_saves(tmp_path, monkeypatch, capsys):
     file = tmp_path / "run.toml"
+    # An invalid number, step 1, show D02 beside, switch to it, search, follow the run found, save,
+    # go back, save to the same file, and list the other runs.
     typed = f"99\n1\nw D02\nx\nc\ny\ns {file}\nb\ns {file}\nr\n"
     monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
 
@@ -390,6 +397,7 @@ def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_oth
 
 def test_scripted_faults_are_listed_in_the_faults_group():
     screens = (look("F66", at=at) for at in range(6))
+    # The group of the choice that continues the stored run (`ahead`), at each of six steps.
     groups = [each.group for one in screens for each in one.choices if each.token == one.ahead]
 
     assert groups == ["Frontend f1", "Faults", "Frontend f1", "Faults", "Brokers", OTHERS]

@@ -131,6 +131,8 @@ def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
             wait_for_pause(page)
 
     open_film(page, server, "target")
+    # `n` focuses the next node and `m` the next message. Enter opens its menu, and Enter or a digit
+    # picks an entry. The right arrow goes on by one action.
     press("n", "n", "Enter", "Enter", *["ArrowRight"] * 10)
     assert "TGT-3" in text(page, "#reasons")
 

@@ -100,6 +100,8 @@ def read_of(*values, **facts):
     records = tuple(stored[value].record for value in values)
     stream = answers.Stream(range_id, range(4), records, (), "paused")
     written, nothing = frozenset(stored.values()), frozenset()
+    # All three records are due, written and promised. None has expired, and no order is required.
+    # The consumer asked for 9 records, and its longest page had 3.
     read = answers.Consumed((stream,), written, written, nothing, nothing, 9, 3, written)
     return replace(read, **facts)
 

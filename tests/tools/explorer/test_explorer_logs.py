@@ -72,6 +72,7 @@ def test_a_refused_log_opens_with_rule_allowed_value_and_what_it_contradicts(gol
 
 
 def test_a_log_that_is_not_refused_says_how_little_was_judged():
+    # With the length 3, the seal agrees with the fence.
     (side,) = opened(night(3)).sides
 
     assert (side.verdict, side.violations) == (list(judged(night(3)).report_lines())[-1], [])
@@ -98,11 +99,13 @@ def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_st
 @pytest.mark.slow
 def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
     high = 1 << 62
+    # 3,000 fences of other segments, in the topics t and u by turns.
     between = (stored("fence", {"ok": [n, 0]}, [["tu"[n % 2], 0], n]) for n in range(1, 3001))
     late = stored("append", {"ok": high}, count=1, records=[{"hash": 1, "size": 99}])
 
     screen = opened([HEADER, stored("fence", {"ok": [high, 0]}), *between, late])
 
+    # The start, the contradicted fence, the last `EVENTS` events, and the refused append.
     assert len(screen.labels) == EVENTS + 3
     assert screen.sides[0].violations[0].contradicts[0][1].endswith("(log:2)")
     assert f"{1500 - EVENTS:,} earlier events" in look(screen.link, at=2).sides[0].notes[0]

@@ -212,6 +212,7 @@ def test_without_pyodide_the_site_says_what_it_left_out(npm, tmp_path, monkeypat
     ],
 )
 def test_the_server_answers_its_own_page_alone(server, method, headers, status):
+    # 403 refuses a foreign host or content type. 404 means admitted, as `/ask` is no file.
     connection = HTTPConnection(*server.server_address)
     connection.request(method, "/ask", None, headers)
 

@@ -94,6 +94,7 @@ def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request()
 
 @pytest.mark.slow
 def test_a_request_that_leaves_the_picture_is_not_marked_as_gone():
+    # The picture shows only the last six requests.
     screen = choose(ask("target"), *["asks f1"] * 7)
 
     assert "p7.1" in picture(screen)
@@ -125,6 +126,7 @@ def test_going_back_keeps_the_run_until_another_step_is_taken():
 
 
 def test_a_defect_opens_at_its_violation_and_can_be_compared_with_the_true_roles():
+    # With T05, a primary acknowledges a batch that only it has stored.
     screen = ask("T05", beside="specified", draw=True)
 
     assert screen.breaking == [screen.at]
@@ -192,6 +194,7 @@ def test_what_cannot_be_done_is_refused(link, more, said):
 
 
 def test_the_terminal_takes_steps_by_number(monkeypatch, capsys):
+    # The first choice is a produce, and then it is "all messages arrive".
     monkeypatch.setattr("sys.stdin", io.StringIO("1\n1\nq\n"))
 
     assert run(["explore", "target", "--terminal"]) == Exit.OK

@@ -62,6 +62,7 @@ def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
 
 
 def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
+    # A link with steps and no revision is of revision 1, in which a vnode sends no probes.
     for opened, is_probed in (("target", True), ("open=target&steps=none", False)):
         done = ask(choose(ask(opened), "produce", "all messages").link, save=True)
 
@@ -90,6 +91,7 @@ def test_a_lesson_leads_to_its_question_and_each_role_cites_a_rule(name):
 
 @pytest.mark.parametrize(("name", "harmed"), [("target-lesson-2", 1), ("target-lesson-4", 0)])
 def test_without_the_guard_of_a_lesson_an_acknowledged_record_is_cut_off(name, harmed):
+    # `harmed` is the panel with the defect: lesson 2 shows it beside, and lesson 4 runs with it.
     screen = ask(name, at=999, beside=target_lessons()[name].beside)
 
     assert "lies above a seal" in screen.sides[harmed].violations[0].invariant
@@ -132,6 +134,7 @@ def test_a_lesson_in_the_terminal_lists_all_steps_only_on_request(
 
 
 def test_the_same_message_gets_the_reason_of_the_code_that_ran():
+    # b3 has its copy, and b4 a blank disk. In lesson 4, a defect lets b4 answer all the same.
     (sound,) = after("target-lesson-3", "c1 -> b3: Fence").film.reasons
     (blank,) = after("target-lesson-3", "c1 -> b4: Fence").film.reasons
     (wrong,) = after("target-lesson-4", "c1 -> b4: Fence").film.reasons
@@ -195,6 +198,7 @@ def test_a_held_message_stays_in_flight_even_if_the_run_had_delivered_it():
     rest = played_on(sent, held=(slow.id,))[-1]
 
     assert rest.film.flights == [slow]
+    # The primary's empty reminder still arrives, and so b4 catches up without the held message.
     assert "b3 -> b4: Replicate no records of t/r0/s0" in rest.labels
     assert picture(rest).count("[0: p1.1 ✓]") == 3
 

@@ -101,6 +101,7 @@ def test_the_clients_wait_while_their_topic_is_deleted():
 
     pick(walk, "create")
     go_on(walk, 4)
+    # The first two records are those of the sandbox's opening.
     assert consumed(walk)[2:] == acknowledged(walk)[-1:]
 
 

@@ -298,6 +298,7 @@ def test_a_listed_survivor_that_changed_fails_a_run(golden) -> None:
 
 
 def test_a_survivor_of_the_tests_alone_is_undecided_even_beside_a_caught_mutant() -> None:
+    # A run is whole only if it has searched scopes as well as run tests.
     result = replace(RESULT, listed=(), is_whole=False)
 
     assert exit_code_for(result) is Exit.UNDETERMINED
@@ -369,6 +370,8 @@ def test_without_a_checkout_the_command_says_what_is_missing(
 def test_a_mutant_is_judged_by_the_most_specific_tests_that_it_can_afford() -> None:
     mutant = mutant_named("rolling:_is_open:comparison_changed:1")
     probe = ("rolling", mutant.line)
+    # Each test's seconds, and how many other statements it runs. Tests are ordered by statements *
+    # (1 + seconds), and 99 s is over a mutant's budget.
     entries = [("broad", 1.0, 9), ("narrow", 1.0, 1), ("long", 99.0, 1), ("quick", 0.1, 2)]
     reaches = running.catchers_by_probe(
         [

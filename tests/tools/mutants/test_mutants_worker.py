@@ -307,6 +307,7 @@ def test_a_run_tries_only_the_mutants_missing_from_its_journal(
     run = MutationRun(Plan(by="tests", workers=1), chosen, journal, None)
     run.try_mutants()
 
+    # The first verdict is the journal's invention. A new trial would have killed that mutant.
     assert [run.found[mutant.name]["verdict"] for mutant in chosen] == ["survived", "killed"]
     again = MutationRun(Plan(), chosen, Journal(tmp_path / "journal", "these", resume=True), None)
     assert again.untried() == []
@@ -328,6 +329,7 @@ def test_failed_assertions_are_distinguished_from_other_exceptions() -> None:
     assert failures.classify(raised(wrong)) == "assertion"
     assert failures.classify(raised(lambda: pytest.fail("did not raise"))) == "assertion"
     assert failures.classify(raised(lambda: ALL["a"])) == "exception"
+    # An `assert` in the checker's own code is an exception. Here the scope lacks a recorded size.
     assert (
         failures.classify(raised(lambda: scope_failure(fencecore_scope(1, 1, 1), 1.0)))
         == "exception"
@@ -378,6 +380,7 @@ def test_in_a_plugin(): pass
 
 
 def test_a_changed_state_count_is_reported_as_a_failure_of_the_scope() -> None:
+    # The smallest scope, with a recorded size that is wrong on purpose.
     scope = fencecore_scope(1, 1, 1, Size(1, 2, 3))
 
     notice = scope_failure(scope, 60.0)

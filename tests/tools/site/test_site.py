@@ -122,6 +122,7 @@ def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
 
     assert main(["site", str(made)]) == Exit.OK
 
+    # The fifth word of "malachi-model: PAGE links to TARGET, ..." is the target.
     reported = [line.split()[4].rstrip(",") for line in capsys.readouterr().err.splitlines()]
     assert reported == ["//pictures.invalid/a", "gone.md", "docs/guides/a.html#nowhere"]
     assert broken_links(made) == ["b.html: guides/a.html#nowhere"]
@@ -406,6 +407,7 @@ def test_results_of_implementations_are_listed_rule_by_rule(tmp_path):
     assert main([*run, "--events", str(bad), "--", *wrong]) == Exit.BROKEN
     rows = {row.id: row.cells for row in result_rows(list(read_runs([good, bad]).values()))}
 
+    # A row has a cell for the good run and one for the bad. A cell's first line is its verdict.
     failing = [cells for cells in rows.values() if cells[1][0].startswith("fails in ")]
     assert failing
     assert all(cells[0][0].startswith("passes in ") for cells in failing)

@@ -135,6 +135,7 @@ def test_a_wrong_necessity_entry_is_reported(golden) -> None:
 
 
 def test_numbered_defects_and_small_scopes_are_preferred_as_evidence() -> None:
+    # The invariant, the defect, the scope, and its number of states.
     nameless, large, small = (
         Necessity("a_law", "short_words", "read", 5),
         Necessity("a_law", "D09", "roll", 9),

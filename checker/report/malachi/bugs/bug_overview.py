@@ -163,6 +163,7 @@ def model_commands(bug: Bug) -> list[str]:
 
 def smallest_fix(bug: Bug) -> str:
     """Return the smallest change that we know against a bug. It may leave a part of the bug."""
+    # `instead` is a smaller alternative to the repairs, and `fix` a local fix that needs none.
     return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
 
 

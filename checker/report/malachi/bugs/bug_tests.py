@@ -42,6 +42,7 @@ def reach_of_test(bug: Bug) -> str:
     if server_test(bug):
         tried = TRIED if bug.name in FIRST else "We wrote it from the source, and never ran it."
         return f"The test runs Malachi's own `{module}`, so it can see the smallest fix. {tried}"
+    # A test is generated for a bug that has a `promise`: the sentence that names that test.
     if bug.protocol_bug and status_of(bug.protocol_bug).promise:
         subject, modules = "The test", RUN_BY_GENERATED_TESTS
     elif bug.scenarios:

@@ -175,6 +175,7 @@ def fixes_json(bugs: Iterable[Bug], results: Results) -> list[dict[str, object]]
 
 
 def _option_json(option: FixOption, results: Results) -> dict[str, object]:
+    """Return a fix with the results of its checks: alone, and with what it needs first."""
     checks = []
     for changes in option.change_sets:
         result = results[changes]

@@ -83,6 +83,7 @@ def exunit_test(status: Status, run: HarmfulRun, bug: str) -> Iterator[str]:
     yield f"  @tag finding: {elixir_term(status.finding)}"
     yield f"  test {elixir_term(status.promise)} do"
     lines = list(body_lines(run, bug))
+    # Drop an empty line at the start, and one that follows another.
     for line, before in zip(lines, ["", *lines], strict=False):
         if line or before:
             yield indent(line, "    ")

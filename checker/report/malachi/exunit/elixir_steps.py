@@ -68,6 +68,7 @@ def body_lines(run: HarmfulRun, protocol_bug: str) -> Iterator[str]:
     yield ""
     facts_at = ((at, each) for at, moment in enumerate(run.moments) for each in moment.facts)
     openings = [(at, each.name) for at, each in facts_at if isinstance(each, facts.BugTriggered)]
+    # `first` is the first step that triggers any known bug, and `marked` that of this test's bug.
     first = min((at for at, _ in openings), default=0)
     marked = min((at for at, name in openings if name == protocol_bug), default=first)
     for at, moment in enumerate(run.moments[:-1]):
@@ -90,6 +91,8 @@ def _cluster_options(run: HarmfulRun) -> Iterator[str]:
         yield f"stores: {script.brokers}"
     if script.replicas > 1:
         yield f"replicas: {script.replicas}"
+    # For each segment up to the last that a batch was aimed at, the test has to choose the same
+    # primary as the model: the broker with the highest rank.
     aimed = [one for each in run.moments for one in each.facts if isinstance(one, facts.Aimed)]
     if script.brokers > 1:
         rank, root = script.setup.options.rank_fun, RangeId(TOPIC, Seq(0))
@@ -112,6 +115,7 @@ def _step_lines(run: HarmfulRun, at: int) -> Iterator[str]:
         yield from _action_lines(run, at, task)
         return
     (line,) = _action_lines(run, at, task._replace(fault=""))
+    # `fault[1]` is the command. `[:-1]` drops the parenthesis, which `end)` puts back.
     yield from ("", "late =", f"  {helper_call('time_out', f':{fault[1]}', 'fn ->')[:-1]}")
     yield from (f"    {line}", "  end)", "")
     if fault[2] == "gets no answer":
@@ -122,10 +126,13 @@ def _action_lines(run: HarmfulRun, at: int, task: Task) -> Iterator[str]:  # noq
     """Yield the Elixir lines, if any, that perform a task. Raise NoHelperError if no helper can."""
     later = [each.task for each in run.moments[at + 1 :]]
     own = node_atom(task.front)
+    # `given` has the arguments of the script's line, with None for one that is left out. A task
+    # `is_whole` if it happens in one step, with all its messages.
     match task.name, *task.given:
         case (name, *_) if name in PLAIN:
             yield helper_call(PLAIN[name], own)
         case "produce", str(record), None if task.is_whole and " " not in record:
+            # A record's name ends with its key, as in `a0`.
             key = "" if record[-1] == "0" else f"key: {record[-1]}"
             yield helper_call(
                 "produce", own, elixir_term(record[:-1]), key, _reaches_option(run, task)
@@ -193,6 +200,7 @@ def _is_answered_next(task: Task, later: Sequence[Task]) -> bool:
     """
     others = (each for each in later if each.name != "consume")
     answer = next(others, None)
+    # A task without words is a message, and no line of the script.
     return answer is None or (answer.front == task.front and not answer.words)
 
 
@@ -249,6 +257,7 @@ def _setting_comparison(moment: ScriptStep) -> str:
     """Return the Elixir condition that a node's first wrong answer to a lookup fails to meet."""
     (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
     lookups = (each for each in moment.answers if isinstance(each, Lookup))
+    # The shown values and the lookups are in the same order. Only the former name their setting.
     setting, allowed = next(
         (setting, lookup.allowed)
         for ((_, setting), _), lookup in zip(shown.values, lookups, strict=False)

@@ -78,6 +78,8 @@ def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
     for move in trace.moves:
         rule = rules[move.step]
         assert isinstance(rule, JudgedRule), "it is a step of the cluster"
+        # A trace has only labels and states, so the step is taken again. The outcome with that
+        # label has the chosen task (`option`), and the facts that it reported (`done`).
         ways = rule.outcomes_from([variables[name] for name in rule.space.names])
         *_, option, done = next(each.move for each in ways if each.outcome.label == move.label)
         assert option is not None, "a written script has no audit step"

@@ -50,6 +50,7 @@ def worst_harms(model: Model, trace: Trace) -> list[tuple[int, str]]:
     for number, transition in enumerate(transitions_of(model, trace), 1):
         for answer in answers_in(*transition):
             for invariant in broken_invariants([answer]):
+                # Keep each invariant's first violation, but the last for the one that ends the run.
                 if invariant not in found or (
                     invariant == trace.law.name and found[invariant][0] < number
                 ):
@@ -130,6 +131,7 @@ def _describe_reading(it: answers.Consumed) -> str:
 
 
 def _describe_missing(it: answers.Consumed) -> str:
+    """Name the records that a consumer had to get (`due`), and did not."""
     delivered = _delivered(it)
     missing = [each for each in it.due - it.expired if each.value not in delivered]
     keys = {each.position for each in missing}
@@ -143,12 +145,14 @@ def _describe_missing(it: answers.Consumed) -> str:
 
 
 def _describe_passing(it: answers.Consumed) -> str:
+    """Name the skipped records: those that violate the invariant when checked alone."""
     holds = harm.no_cursor_passes_a_promised_record
     passed = (each for each in it.promised if not holds(replace(it, promised=frozenset({each}))))
     return f"has moved past the expected {_stored(passed)}, without the record or a skip for it"
 
 
 def _describe_untold_loss(it: answers.Consumed) -> str:
+    """Name the expired records that no skip reports, by checking each of them alone."""
     holds = harm.every_loss_is_told
     untold = (each for each in it.expired if not holds(replace(it, expired=frozenset({each}))))
     return f"has moved past the expired {_stored(untold)}, and gets no skip that says so"
@@ -162,6 +166,8 @@ def _describe_duplicate(it: answers.Consumed) -> str:
 
 
 def _describe_foreign_record(it: answers.Consumed) -> str:
+    # A position is where a record's key falls, and a stream has the positions of its range. A
+    # record that nobody wrote gets -1, which is in no range.
     positions = {each.record: each.position for each in it.written | it.deleted}
     stream, record = next(
         (stream, record)
@@ -176,6 +182,7 @@ def _describe_foreign_record(it: answers.Consumed) -> str:
 
 
 def _describe_disorder(it: answers.Consumed) -> str:
+    # `order` has the pairs of records that have to come in order. Find one that does not.
     holds = harm.the_records_of_a_key_are_delivered_in_order
     earlier, later = min(
         each for each in it.order if not holds(replace(it, order=frozenset({each})))
@@ -184,6 +191,7 @@ def _describe_disorder(it: answers.Consumed) -> str:
 
 
 def _describe_standstill(it: answers.Consumed) -> str:
+    """Name the range in which the consumer is stuck, and say how its reading ended."""
     holds = harm.a_consumer_is_never_stuck
     stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
     excuse = ", with no fault to excuse it" * (stream.ended == "error")
@@ -191,6 +199,7 @@ def _describe_standstill(it: answers.Consumed) -> str:
 
 
 def _describe_false_loss(it: answers.Consumed) -> str:
+    """Compare the skips that a consumer was told of with the records that are really gone."""
     holds = harm.no_loss_is_told_that_did_not_happen
     stream = next(each for each in it.streams if not holds(replace(it, streams=(each,))))
     told = " and ".join(map(_skipped, stream.skips or ()))

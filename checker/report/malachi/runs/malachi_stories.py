@@ -73,6 +73,7 @@ class RunStory:
         return [*self._harm_sentences(harm), *self._cause_sentences()]
 
     def _harm_sentences(self, harm: str) -> Iterator[str]:
+        """Yield what clients met in the run, or else `harm` and the rule at which it ends."""
         trace, invariant = self.trace, self.trace.law
         if is_cluster(trace.initial) and invariant.name in INVARIANTS:
             for number, phrase in worst_harms(self.model, trace):

@@ -122,6 +122,7 @@ def marked_run(
 def _marked(
     model: Model, actions: Sequence[Action], steps: Sequence[ShownStep], show: Show, change: Change
 ) -> MarkedRun:
+    """Take each action with both sets of rules, and mark the steps whose results differ."""
     marked, numbers, functions, kinds = list(steps), list[int](), set[str](), set[object]()
     for action, correct in zip(actions, _correct_results(actions, change), strict=False):
         if (mark := _mark_between(correct, action.take(model), show)) is None:
@@ -149,10 +150,12 @@ def _correct_results(actions: Sequence[Action], change: Change) -> list[Result]:
 
 
 def _actions(model: Model, trace: Trace, steps: Sequence[ShownStep]) -> Iterator[Action]:
+    """Yield each step of a trace, or each of its acts, in a form that can be taken again."""
     by_name, before = {step.name: step for step in model.steps}, trace.initial
     for index, move in enumerate(trace.moves):
         step, earlier = by_name[move.step], steps[:index]
         if isinstance(step.rule, JudgedRule):
+            # A step of the cluster model. It has one task, unless it is the final audit.
             tasks = list(tasks_in(step, before, move.label))
             for place, (_, variables, task, fault_at) in enumerate(tasks, 1):
                 act = ShownStep(script_text(task.words), place=place) if tasks[1:] else None
@@ -245,6 +248,7 @@ def _mark_between(correct: Result, actual: Result, show: Show) -> Mark | None:
     # The words for a state leave out some fields, such as the size of a sealed segment.
     values = _values(state_text(correct.state, show), state_text(actual.state, show))
     values = values or _values(correct.state, actual.state)
+    # Compare the arguments of the last call of the invariant that both have made.
     for old, new in list(zip(correct.judged, actual.judged, strict=False))[-1:]:
         values += _values(old, new)
     if not (values or without or with_it):
@@ -258,6 +262,7 @@ def _mark_between(correct: Result, actual: Result, show: Show) -> Mark | None:
 
 
 def _own_messages(own: Result, other: Result) -> list[str]:
+    """Return the messages that only `own` has, or else the first one that it lacks."""
     lines = list(Counter(own.messages) - Counter(other.messages))
     if not lines and (missing := list(Counter(other.messages) - Counter(own.messages))):
         return [f"(missing) {missing[0]}"]

@@ -160,6 +160,8 @@ def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog"
     tasks = list(tasks_in(step, before, label))
     labels = _labels_of_audit(step, before, label) if tasks[1:] else []
     for number, (stepper, variables, task, fault_at) in enumerate(tasks, 1):
+        # `variables` is the state before the task: the frontends, the control plane (at `CONTROL`),
+        # the disks, the surroundings (at `SURROUNDINGS`) and the callers.
         cluster = ReportingCluster(replace(stepper.setup, bugs=None), stepper.rules, variables)
         start = cluster.state
         cluster.events_of_task(task, fault_at)
@@ -198,6 +200,8 @@ def messages_of_task(
 
 def _labels_of_audit(step: Step, before: Parts, label: str) -> list[str]:
     """Return the description of each act of a failed audit."""
+    # An act's label depends on the history of what clients were told, which is the step's last
+    # variable. `notes` carries it from act to act.
     history: Any = before[step.reads[-1]]
     labels, notes = [], None
     for stepper, variables, task, _ in tasks_in(step, before, label):
@@ -235,6 +239,7 @@ def _bugs_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
             seen.append(internal_events.BatchRefused(event.args["segment"]))
         if event.call == "read_consume" and isinstance(event.reply, Page):
             seen.append(internal_events.Paged(event.args["range"]))
+    # The detectors need a cluster. This one has only the frontend and the control plane.
     setup = Setup((caller,), front and front.options, after.ring)  # type: ignore[arg-type] # an event may have no frontend
     cluster = Cluster(setup, REFERENCE, (front, after, Map(), Surroundings(), Callers()))
     cluster.name = caller
@@ -277,6 +282,8 @@ class _MessageLog:
         """Add the messages of the task that a cluster has run."""
         first, events = len(self.messages), cluster.events
         late = {"is_late": True} if task.name == command_lands.__name__ else {}
+        # `told[at]` has the messages that come before event `at`. The extra round is for those
+        # after the last event.
         for at in range(len(events) + 1):
             self.messages += cluster.told.get(at, ())
             for each in events[at : at + 1]:
@@ -295,6 +302,7 @@ class _MessageLog:
     def notes_on_ignored_ends(self) -> Iterator[Message]:
         """Yield a note where a frontend was told a range's end but kept another offset."""
         for (name, each), end in self._heard.items():
+            # The frontend before and after the step. A set of one value means that it was kept.
             fronts = [it for state in self._states if isinstance(it := state.get(name), Frontend)]
             counters = {it.offsets.get(each, 0) for it in fronts}
             horizons = {horizon(it, each) for it in fronts if each in it.durable}
@@ -391,6 +399,7 @@ def _request_messages(event: Event) -> Iterator[Message]:
     front, deliveries = event.frontend, iter(event.args.get("deliveries", ()))
     for kind, asked, got in event.effects:
         if kind == "command":
+            # The request is (view, command), and the answer is (view, reply).
             yield from _command_messages(front, asked[1], got[1])
         elif kind == "replicate":
             batch, reached = asked[0], next(deliveries, ())
@@ -400,6 +409,7 @@ def _request_messages(event: Event) -> Iterator[Message]:
             if reached is not None:
                 yield Message("answers", batch.primary, front, brief(got))
         elif kind == "read":
+            # The request begins with the broker, the segment and the offset.
             yield Message("says", front, asked[0], f"read {brief(asked[1])} from {asked[2]}")
             yield Message("answers", asked[0], front, brief(got))
 
@@ -446,6 +456,7 @@ def _source_ranges(event: Event) -> tuple[RangeId, ...]:
 
 def _position_text(event: Event, cursor: object) -> str:
     """Return a read's cursor or offset, with the name of the range into which a cursor points."""
+    # A cursor is (index into the source ranges, offset).
     if isinstance(cursor, Cursor) and 0 <= cursor[0] < len(sources := _source_ranges(event)):
         return f"{brief(sources[cursor[0]])} at {cursor[1]}"
     return brief(cursor)

@@ -42,6 +42,7 @@ class ReportingCluster(Traced):
 
     def injects_fault(self, kind: str, phrase: str, segment_id: SegmentId | None = None) -> bool:
         """Return whether a fault is injected here, and note the topic of a scripted one."""
+        # `scripted` has the faults that the script still asks for, so it shrinks if one is used.
         asked = len(self.scripted)
         is_injected = super().injects_fault(kind, phrase, segment_id)
         if len(self.scripted) < asked and phrase in self._topics:

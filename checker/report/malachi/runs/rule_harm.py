@@ -100,6 +100,7 @@ def _harm_in_a_random_run(scope: Scope) -> str:
     protocols = {"": ClusterSampler(frozenset()), " --repaired": ClusterSampler(frozenset(REPAIRS))}
     if scope.script and scope.script.callers == "today":
         protocols = {" --protocol today": ClusterSampler(frozenset(), "today")}
+    # Leave out the multiples of `TRACED`: their runs check the rules too.
     seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
     for seed, (option, protocol) in product(seeds, protocols.items()):
         player = protocol.play(seed)

@@ -50,6 +50,7 @@ def _shrunk_script(scope: Scope, run: Script, invariant: str) -> Script | None:
     """Return a small run that breaks `invariant`; None if `run` itself does not."""
     repairs = parse_name(scope.name).repairs
     rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs, run.callers)
+    # Only a traced player checks the invariants of single rules, beside the promises to clients.
     kind = TracedPlayer if invariant in invariants_of_rules() else Player
     new_player = partial(kind, rules=rules, without=scope.without)
 
@@ -86,6 +87,7 @@ def _confirmed(scope: Scope, trace: Trace, run: Script) -> tuple[Scope, Trace] |
     if own is None:
         return None
     build, without = own.build, scope.without
+    # Switch off each other invariant that fails first, until the run ends at the wanted one.
     while True:
         own = replace(own, build=partial(build_skipping, build, without), without=without)
         if (found := search(own.build()).trace) is None:

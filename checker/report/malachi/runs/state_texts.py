@@ -67,6 +67,7 @@ def _entries(name: str, value: Hashable) -> Entries:
         case View():
             yield "control plane lists", _listing(value)
         case Map():
+            # The brokers' disks.
             yield name, Map(_copy_entries(value))
         case Surroundings():
             yield "time", value.now

@@ -128,8 +128,10 @@ def ranges_of(event: LogEvent, found: LogViolation | None) -> set[RangeId]:
     """Return at most `RANGES` ranges that the violation, if any, or the event concerns."""
     ranges = sorted(set(map(range_of, found.about))) if found else []
     with suppress(*UNREAD):
+        # A stamp is the state that a frontend logs before or after a call.
         before, after = stamps_of(event.fields)
         ranges += sorted(required_ranges(event.fields, ids_named_by(event.fields), view_of(before)))
+        # The ranges that the violation's sentence names come first.
         told = [
             each
             for each in sorted({*after.ranges, *ranges})
@@ -157,6 +159,8 @@ class Frames:
 
     def draw_frames(self, events: Iterable[LogEvent]) -> None:
         """Read the log up to its last pinned event, and draw those and the events near them."""
+        # An event is pinned if the verdict names it. `due` has those that are still to come, and
+        # `waiting` is a sliding window of the latest events.
         due, waiting = set(self._pinned), deque[LogEvent]()
         for event in filter(self._is_relevant, events):
             waiting.append(event)
@@ -181,12 +185,14 @@ class Frames:
         if is_from_frontend(place) and CALLS[place.name].is_query and KIND_OF[place.name] != "read":
             return False
         match line.get("command"):
+            # A logged command is its name and its arguments. The first may be a topic.
             case [_, str(topic), *_] if topic in self._topics:
                 return True
         try:
             named = ids_named_by(line)
         except UNREAD:
             return False
+        # An event of the reported frontend that names no range or segment.
         is_own = not named and place.node == self._place.node and is_from_frontend(place)
         if is_own and ("before" not in line or KIND_OF[place.name] == "start"):
             return True

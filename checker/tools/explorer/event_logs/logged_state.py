@@ -127,6 +127,8 @@ class LoggedState:
         elif event.place.name == "snapshot" and index >= last:
             for range_id, one in parse_stamp(line.get("state"), "state").ranges.items():
                 if range_id in self.ranges:
+                    # The snapshot replaces the range's segments. `pair[0][0]` is the range in a
+                    # segment's id.
                     others = (pair for pair in self._listed.items() if pair[0][0] != range_id)
                     self._listed = dict([*others, *one.segments])
                     self._retired.update([range_id] * is_retired(one))
@@ -170,6 +172,7 @@ class LoggedState:
         elif said := copy_after(event, segment_id):
             held = self._copies.setdefault(segment_id, {})
             copy = held[node] = held.get(node) or LoggedCopy(said.end)
+            # `said` is what the event tells of the copy. The latch is the end at its fence.
             copy.end, copy.latch = said.end, said.end if said.is_fenced else copy.latch
             if event.place.name == "append" and not said.is_fenced:
                 first = said.end - count(line.get("count"), "count")
@@ -181,6 +184,7 @@ class LoggedState:
 
     def segments_to_draw(self) -> set[SegmentId]:
         """Return the segments to draw: those in `named`, and the latest ones of each range."""
+        # Of a frontend's view, only the last segment of each range counts.
         views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
         return {*self.named, *(each for some in known for each in latest_segments(some))}
@@ -213,6 +217,7 @@ class LoggedState:
             boxes = [Box("view", "view", "", view, note=PARTIAL), *memory]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
+        # A lane always has three parts: reads in flight, the frontend, and messages in flight.
         return Box("lane", boxes=[Box("wire"), own, Box("wire")])
 
     def _segment_copies_box(self, segment_id: SegmentId) -> Box:

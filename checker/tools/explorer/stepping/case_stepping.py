@@ -182,6 +182,8 @@ class CallStepper:
 
     def _messages_in_flight(self, heard: Heard) -> Iterator[tuple[str, int, SavedMessage]]:
         """Yield each message that has been sent, but whose reply is not handled yet."""
+        # A case keeps the messages of one call under one name. `STAGES` lists what can still happen
+        # to a message: `deliver`, `hear` (its reply arrives) or `lose`.
         for name, several in self._run.messages.kept.items():
             for item, one in enumerate(several):
                 if STAGES[one.stage] and ((name, item), one.answer) not in heard.items():

@@ -47,6 +47,7 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
 
 
 def _rules_changed_by(defect: Defect) -> list[str]:
+    """Return the rule ids with which the defect's docstring begins, as in `[ROL-3, ROL-6]`."""
     cited = re.match(r"\[([^]]+)\]", defect.function.__doc__ or "")
     return re.findall(r"[A-Z]+-\d+", cited[1]) if cited else []
 

@@ -67,6 +67,7 @@ def harm_of(stage: Stepper, path: Path, invariant: str) -> Harm | None:
 
 
 def _violating_answer(stage: Stepper, path: Path, invariant: str) -> answers.Answer | None:
+    """Return the answer to a client, in the run's last step, that violates the guarantee."""
     if invariant not in INVARIANTS or not isinstance(stage, ModelStepper) or not path[1:]:
         return None
     before, after = path[-2:]
@@ -141,6 +142,7 @@ def _single_records(
 
 
 def _listing(cluster: DrawnCluster) -> Metadata:
+    """Return what the control plane lists, over all its vnodes."""
     return Metadata() if cluster.plane is None else merged(cluster.plane)
 
 
@@ -170,6 +172,7 @@ def _unlisted(cluster: DrawnCluster) -> set[StoredRecord]:
 
 
 def _hidden_by_the_listing(before: DrawnCluster, after: DrawnCluster) -> Harm | None:
+    """Find acknowledged records above their segment's seal, or in a segment that is not listed."""
     if lost := _cut_off(after, after.acknowledged):
         first = min(lost)
         edge = edge_of(_listing(after).segments[first.segment_id])
@@ -186,6 +189,7 @@ def _hidden_by_the_listing(before: DrawnCluster, after: DrawnCluster) -> Harm | 
 
 
 def _absent_from_the_primary(_before: DrawnCluster, after: DrawnCluster) -> Harm | None:
+    """Find acknowledged records that the primary lacks. They are lost if no copy has them."""
     listed, absent = _listing(after).segments, set[StoredRecord]()
     for record in after.acknowledged:
         if record.segment_id in listed:
@@ -246,6 +250,7 @@ def _read_and_cut_off(_before: DrawnCluster, after: DrawnCluster) -> Harm | None
 
 
 def _wrong_page(before: DrawnCluster, after: DrawnCluster) -> Harm | None:
+    """Find the records that a page of this step leaves out or has twice."""
     for range_id, cursor, page in (each for each in after.pages if each not in before.pages):
         given = Counter[tuple[int | None, bytes]]((it.offset, it.value) for it in page.records)
         passed = set(_passed(after, range_id, cursor, page))
@@ -269,6 +274,7 @@ def _passed(
     block = listing.ranges.get(range_id)
     if block is None:
         return
+    # A consumer reads the ancestors first. A cursor is (index into `sources`, offset).
     sources, keys = (*block.parents, range_id), range(block.key_start, block.key_end)
     start, end = ((0, 0) if each == START else each for each in (cursor, page.cursor))
     assert isinstance(start, tuple)

@@ -80,6 +80,8 @@ class Walk:
         self.extend(recorded if link.steps is None else link.steps)
         if subject.failure is not None and link.steps is None:
             begun = subject.failure.step
+        # Show the step that the link names, or else its last step. Without steps, show where the
+        # lesson begins or the saved case fails.
         wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
         self.at = min(wanted, len(self.path) - 1)
         self._warn_if_link_differs(wanted)
@@ -130,6 +132,8 @@ class Walk:
         """Append steps to the run, and stop with a notice at one that cannot be taken."""
         refuse_long_run(len(self.path) - 1 + len(tokens))
         for token in tokens:
+            # An id is `step-name~checksum`, where the checksum picks one outcome. If that outcome
+            # is gone and the step has only one now, that one is taken.
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
             try:
                 visit = self.stage.take(self.path, token)
@@ -167,6 +171,8 @@ class Walk:
         for number, own in enumerate(self.past[1:], 1):
             same_token = stages.matching_choices(self.stage.choices(self.path[:number]), own.token)
             is_fault = same_token[0].group == stages.FAULTS
+            # Of the step's outcomes under the other rules, prefer the same one, and then the most
+            # similar label. A fault only stands in for a fault.
             ranked = [
                 (
                     each.token == own.token,
@@ -274,6 +280,7 @@ class Walk:
         trace = Trace(self.stage.first.parts, moves, scope_cases.NO_INVARIANT)
         setup = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
+        # A twin is a later outcome with the same label. A case names outcomes by their labels.
         twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
         if twins and not replays_as_trace(case, trace):
             raise ExplorerError(

@@ -146,6 +146,7 @@ class ModelStepper:
 
     def _outcomes(self, visit: Visit) -> dict[str, tuple[Choice, Step, Parts, str]]:
         """Return everything that can happen next in a state, keyed by the id that links use."""
+        # Each entry is (the choice, its step, the state after it, the model's label).
         if visit not in self._known:
             found: dict[str, tuple[Choice, Step, Parts, str]] = {}
             for step in self.model.steps:
@@ -192,6 +193,7 @@ class ModelStepper:
         for move in moves:
             token = outcome_id(move.step, move.label)
             outcomes = self._outcomes(path[-1])
+            # Of the outcomes with this label, find the one whose state (item 2) is the move's.
             while token + TWIN in outcomes and outcomes[token][2] != move.parts:
                 token += TWIN
             visit = self.take(path, token)
@@ -260,6 +262,7 @@ def actor_of_step(step: Step, label: str, before: Parts) -> str:  # noqa: PLR091
     writes.
     """
     subject = re.sub(r"^(the|a new|a) ", "", label).partition(" ")[0]
+    # A variable's name begins with its owner, as in `b1.s0`.
     written = [re.split(r"[./]", name)[0] for name in step.writes]
     if re.fullmatch(r"f\d+", subject):
         return f"Frontend {subject}"

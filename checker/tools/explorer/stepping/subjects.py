@@ -205,6 +205,7 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
     """Return menu entries for the sets of rules that a run can use, including the current one."""
     finding = finding_named(rule.removesuffix(REMEDY))
     if not scope:
+        # A case of calls has no scope. Only the mode of its control plane can be switched.
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
     elif finding is not None:
         groups = {"Rules": [finding.name, *[finding.name + REMEDY] * bool(finding.remedy)]}
@@ -404,6 +405,7 @@ def failure_in(case: CallCase) -> SavedFailure | None:
     """
     heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
     if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
+        # The groups are the call, the id of the violated rule, and what was wrong.
         return SavedFailure(last, f"{said[1]}: {said[3]}", said[2], verb)
     if not (heading.name.startswith("cluster seed ") and heading.clauses):
         return None
@@ -429,6 +431,8 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
     stage = subject.stepper_for(subject.rule)
     assert isinstance(stage, ModelStepper), "the case names a scope"
     names = {each.name for each in stage.model.steps}
+    # Play up to the first step that the model lacks, and without invariants, so that a violation
+    # does not end the run. The stepper checks them when it replays the moves.
     known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
     unjudged = scope_cases.CaseModel(replace(stage.model, laws=(), step_laws=()), stage.show)
     run = scope_cases.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)

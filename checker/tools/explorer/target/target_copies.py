@@ -57,6 +57,7 @@ class Column:
         self.acknowledged = _acknowledged_end(truth, segment)
         self.owed = max(self.acknowledged, self.seal or 0)
         """The end of the records that consumers have to get."""
+        # The offsets at which one cell ends and the next begins.
         ends = {segment.start, self.acknowledged, self.owed, self.seal or segment.start}
         ends |= {copy.span.end for copy in self.copies.values()}
         self.marks = {offset: mark for (at, offset), mark in marks.items() if at == segment.id}
@@ -99,6 +100,7 @@ class Column:
         return self.is_listed and store.disk in set(self.segment.replicas) - set(self.lost)
 
     def _part_of(self, store: Store) -> str:
+        """Return the store's part in the segment, such as `primary`; empty if it has none."""
         segment = self.segment
         if self._is_replica(store):
             if segment.seal is not None:
@@ -112,6 +114,7 @@ class Column:
         return LOST if was_here and self.is_listed else ""
 
     def _cell(self, store: Store, start: int, end: int) -> Box:
+        """Draw what a store has from `start` up to `end`. A record is named by its request."""
         copy, offsets = self.copies.get(store.disk), _offsets(start, end)
         requests = () if copy is None else copy.span.between(start, end).requests
         if self._part_of(store) == LOST and end <= self.owed:
@@ -142,6 +145,7 @@ class Column:
             yield from cells[place : place + 1]
 
     def _lead_text(self, store: Store) -> str:
+        """Say what a primary knows: which replies it holds back, and how far each replica is."""
         lead = store.leads.get(self.segment.id)
         if lead is None:
             return ""
@@ -152,6 +156,7 @@ class Column:
 
 def _acknowledged_end(truth: Truth, segment: Segment) -> int:
     """Return the end of a segment's records that clients were told of."""
+    # `promised` is that end for the whole range, so it is cut to this segment's offsets.
     range_id, written = segment.id.range_id, truth.written.get(segment.id)
     end = min(truth.promised.get(range_id, 0), segment.start if written is None else written.end)
     if segment.seal is not None and segment.id.seq + 1 < truth.log(range_id).next_seq:

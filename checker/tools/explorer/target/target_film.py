@@ -53,6 +53,7 @@ def frames_of(walk: TargetWalk) -> Iterator[Frame]:
 
 
 def _kind(network: Network, played: Played) -> str:
+    """Return how the timeline shows an action: as routine, a request, a step or a fault."""
     if is_routine(network, played):
         return ROUTINE
     match played.action:
@@ -88,6 +89,7 @@ def _owner(step: Step) -> str:
 
 
 def _menus(walk: TargetWalk) -> dict[str, list[Choice]]:
+    """Group the possible next steps by the node or message on which a user clicks."""
     menus = {CLUSTER: [choice for choice in walk.choices() if choice.token == SETTLE]}
     for group, step in walk.offers():
         choice = Choice(token_of(step), _menu_label(walk, step), group)

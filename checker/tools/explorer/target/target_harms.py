@@ -95,6 +95,7 @@ def _requests(player: Player, violation: Violation, wanted: Mark) -> list[Reques
 
 
 def _harmed(player: Player, violation: Violation) -> Harmed:
+    """Yield the records behind a violation. An invariant gives only a sentence about them."""
     truth = player.truth
     match invariant_named(violation.invariant):
         case copy_invariants.no_acknowledged_record_lies_above_a_seal:
@@ -119,6 +120,7 @@ def _harmed(player: Player, violation: Violation) -> Harmed:
 
 
 def _written(truth: Truth) -> Iterator[Written]:
+    """Yield every record that the run has stored, also those of expired segments."""
     for name in sorted(truth.listings):
         for segment in truth.segments_ever(name):
             span = truth.written.get(segment.id)
@@ -128,6 +130,7 @@ def _written(truth: Truth) -> Iterator[Written]:
 
 
 def _is_promised(truth: Truth, written: Written) -> bool:
+    """Whether a record lies below the end of its range that some client was told of."""
     return written.offset < truth.promised.get(written.segment.id.range_id, 0)
 
 
@@ -151,6 +154,7 @@ def _in_the_log(truth: Truth) -> Iterator[Written]:
 
 
 def _above_the_last_seal(truth: Truth) -> Harmed:
+    """Yield the acknowledged records that the seal of a range's newest segment cuts off."""
     for each in _written(truth):
         log = truth.log(each.segment.id.range_id)
         is_last = each.segment.id.seq + 1 == log.next_seq
@@ -160,6 +164,7 @@ def _above_the_last_seal(truth: Truth) -> Harmed:
 
 
 def _on_a_minority(truth: Truth) -> Harmed:
+    """Yield the records that clients were told of, and that at most half the replicas have."""
     listed = set(truth.listed())
     for each in _in_the_log(truth):
         if each.segment in listed and _is_promised(truth, each):
@@ -174,6 +179,8 @@ def _on_a_minority(truth: Truth) -> Harmed:
 def _just_expired(player: Player) -> Harmed:
     """Yield the acknowledged records of the segments that the last step's vnode has removed."""
     truth, removed = player.truth, set[SegmentId]()
+    # A history has each version of one topic, with the message that caused it. Its list of expired
+    # segments only grows.
     for history in truth.listings.values():
         if history[1:] and history[-1].cause == player.played[-1].message:
             removed |= {each.id for each in history[-1].expired[len(history[-2].expired) :]}
@@ -183,6 +190,7 @@ def _just_expired(player: Player) -> Harmed:
 
 
 def _stored_twice(truth: Truth) -> Harmed:
+    """Yield the records that the log has more often than their batch, over all its retries."""
     places = defaultdict(list)
     for each in _in_the_log(truth):
         places[truth.origin_of(each.request), each.record].append(each)
@@ -200,6 +208,8 @@ def _answered_calls(player: Player) -> list[Call]:
 
 def _stream(truth: Truth, consume: Consume) -> Iterator[tuple[tuple[int, int], Written]]:
     """Yield the listed records that a consumer has to get, each with its place as a cursor."""
+    # A consumer reads the range's ancestors, and then the range: these are its sources. A cursor is
+    # (index of the source, offset).
     block, sources = truth.block(consume.range_id), truth.sources(consume.range_id)
     if block is None:
         return
@@ -212,6 +222,7 @@ def _stream(truth: Truth, consume: Consume) -> Iterator[tuple[tuple[int, int], W
 
 
 def _misread(truth: Truth, call: Call) -> Harmed:
+    """Yield the records that a page's cursor passes, and that the page has not exactly once."""
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page):
         return
@@ -226,6 +237,7 @@ def _misread(truth: Truth, call: Call) -> Harmed:
 
 
 def _not_read(truth: Truth, call: Call) -> Harmed:
+    """Yield the records beyond an empty page that are sealed, or were promised before the call."""
     consume, page = call.operation, call.result
     if not isinstance(consume, Consume) or not isinstance(page, Page) or page.records:
         return

@@ -43,6 +43,8 @@ def open_lesson(name: str) -> TargetSubject:
 
 def _play(walk: TargetWalk, line: str) -> bool:
     """Play one line of a lesson, and return whether that was possible."""
+    # A line is a glob pattern for the label of the step to take. After `until`, the cluster runs by
+    # itself up to a step with such a label.
     if line.startswith(UNTIL):
         while not walk.player.violations and (action := next_by_itself(walk.player)) is not None:
             walk.play(token_of(action), action)
@@ -61,10 +63,12 @@ def guide_of(walk: TargetWalk) -> Guide | None:
     if not subject.lesson or walk.rule != subject.rule:
         return None
     lesson = target_lessons()[subject.lesson]
+    # `followed` counts the first steps that are the lesson's own.
     has_left = walk.is_midway or walk.followed < len(walk.steps)
     if has_left and walk.followed < len(subject.recorded):
         said = "That can happen too, but the lesson goes another way. Look around, or go back."
         return Guide(lesson.question, said, back=walk.followed)
+    # Each task begins at a stop, so this is the current task's number, from 1.
     number = bisect_right(subject.stops, len(walk.steps))
     if number == 0:
         return Guide(lesson.question, f"The lesson begins after step {subject.stops[0]}.")

@@ -114,6 +114,7 @@ def _segments(node: Node, columns: list[Column]) -> Iterator[Box]:
 
 
 def _listing(vnode: Vnode, column: Column) -> Box:
+    """Draw a segment as a vnode lists or proposes it, or a gap if the vnode does neither."""
     range_id = column.segment.id.range_id
     entry, proposal = vnode.entries.get(range_id.topic), vnode.proposals.get(range_id)
     segment = None if entry is None else entry.topic.segment(column.segment.id)
@@ -200,6 +201,7 @@ def _of_frontend(frontend: Frontend) -> Facts:
 
 
 def _job(job: Job) -> str:
+    """Describe a request that a frontend is working on, and what it waits for."""
     parts = [wording.operation_text(job.operation)]
     if job.closing is not None:
         parts.append(f"closes {segment_name(job.closing.segment.id)}, {_fences(job.closing)}")

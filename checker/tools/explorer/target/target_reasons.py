@@ -72,6 +72,7 @@ def reasons_for(network: Network, action: Action) -> list[Reason]:
     if played.node is None:
         return []
     sends = () if played.step is None else played.step.sends
+    # Values are immutable, so the step has made each object that its input did not contain.
     given = {id(part) for part in _parts((played.before, played.message))}
     made = {id(part) for part in _parts((network.nodes[played.node], sends))} - given
     deciding = [visit for visit in visits if _has_decided(visit, made)]

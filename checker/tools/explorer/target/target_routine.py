@@ -52,6 +52,8 @@ def _next_tick(player: Player) -> Fire | None:
     """Return the tick that has waited longest, or None if a round of ticks has changed no node."""
     waiting = list(ticks(player))
     earlier = dict(player.network.nodes)
+    # Walk back through the run, and strike off each tick that has fired. `earlier` rewinds the
+    # nodes. Reaching the last tick that is left means that a whole round has been seen.
     for played in reversed(player.played):
         action = played.action
         if not isinstance(action, Deliver | Fire):
@@ -93,6 +95,7 @@ def _traffic(network: Network, message_id: MessageId) -> Traffic:
 
 @cache
 def _idle_traffic() -> frozenset[Traffic]:
+    """Return the kinds of messages that a round of ticks causes in a cluster with no work."""
     network = Network(small_layout(brokers=4))
     # Vnodes tell each other of the brokers only once these have changed.
     _settled(network, Ask(RequestId("p1", 1), "f1", AddVnode(VnodeId("v2"))))

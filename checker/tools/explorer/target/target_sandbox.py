@@ -102,6 +102,7 @@ def _was_uneventful(player: Player) -> bool:
         match played.action:
             case Ask(request) if request.client in WORKING_CLIENTS:
                 return player.truth.calls[request].result is not None
+            # A vnode sends a `Probe` before it opens a segment.
             case Deliver() if not isinstance(played.message, Probe):
                 continue
             case _:

@@ -67,6 +67,8 @@ def screen_of_target(link: Link, request: ScreenRequest) -> Screen:
             "the explorer does not search the target protocol:"
             " `malachi-model check --protocol target` does"
         )
+    # A frame counts actions, and `frames[n]` is the frame after n steps, so bisecting turns a frame
+    # into a step. `whole` is the entire run, and `now` its part up to the shown frame.
     opened, frame = _open(link, request)
     whole, is_at_rest = opened, False
     if request.take:
@@ -142,6 +144,7 @@ def _back_in_lesson(whole: TargetWalk, frame: int) -> TargetWalk:
     subject = whole.subject
     if not subject.lesson or whole.rule != subject.rule:
         return whole
+    # The run already has all of the lesson, or the reader is past the step that left it.
     if whole.followed == len(subject.recorded) or frame > whole.frames[whole.followed]:
         return whole
     lesson = TargetWalk(subject, subject.rule)
@@ -156,6 +159,7 @@ def _go_on(whole: TargetWalk, frame: int, request: ScreenRequest) -> tuple[Targe
         if frame < whole.frames[-1] and frame in whole.frames:
             step = whole.steps[whole.frames.index(frame)]
             if isinstance(step, Deliver) and message_id_text(step.id) in request.held:
+                # The run would deliver a message that the user holds back, so it is cut here.
                 whole = whole.until(frame)
         player = whole.player
         if frame == whole.frames[-1]:
@@ -216,6 +220,7 @@ def _screen(link: Link, whole: TargetWalk, now: TargetWalk, film: Film) -> Scree
 def _messages(walk: TargetWalk, film: Film) -> list[str]:
     """Return what the last action sent; after the end of the faults, all that was no routine."""
     if walk.was_liveness_required is not None:
+        # The actions of the last step, which began after the frame `frames[-2]`.
         phase = film.frames[walk.frames[-2] + 1 : film.frame + 1]
         return [each.label for each in phase if each.kind != ROUTINE]
     lines = [film.frames[film.frame].label] if walk.is_midway else []

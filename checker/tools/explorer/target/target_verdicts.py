@@ -42,6 +42,7 @@ def verdict_of(walk: TargetWalk) -> Verdict:
     if player.violations:
         return Verdict(f"{counted(len(player.violations), 'invariant')} violated")
     short = _short_of_copies(player)
+    # A segment is forfeited if the run's faults have taken a majority of its copies.
     if short.keys() & player.losses.forfeited:
         headline = "More disks or copies were lost than the protocol survives"
         return Verdict(headline, (*short.values(), NO_PROMISES), is_excused=True)

@@ -194,6 +194,7 @@ class TargetWalk:
 
     def until(self, frame: int, rule: str | None = None) -> "TargetWalk":
         """Return the first actions of this run, as far as they can happen under the rule."""
+        # Replay the steps that end by this frame, and then single actions of the next step.
         steps = bisect_right(self.frames, frame) - 1
         walk = self.again(steps, rule)
         if len(walk.steps) < steps or walk.player.violations:
@@ -352,6 +353,7 @@ def _topics(player: Player) -> Sequence[TopicName]:
 
 
 def _operations(player: Player, request: RequestId) -> Iterator[messages.Operation]:
+    """Yield the requests that a user can choose in this state."""
     truth = player.truth
     for name in _topics(player):
         topic = truth.topic(name)
@@ -412,6 +414,7 @@ def _timers(player: Player) -> Iterator[Step]:
     yield from ticks(player)
     yield actions.Elapse(100)
     yield from filter(network.is_possible, map(actions.Restart, sorted(network.stopped)))
+    # This step ends the faults, and checks that the cluster serves and heals.
     yield Serve(0, tuple(_topics(player)))
 
 
@@ -433,10 +436,12 @@ def _faults(player: Player) -> Iterator[Step]:
                 yield actions.DamageCopy(broker, segment_id)
             for node in layout.coordinators:
                 if node not in network.stopped:
+                    # A tick at which the coordinator suspects this broker, even if it is running.
                     yield actions.Fire(node, frozenset({broker}))
 
 
 def _old_messages(player: Player) -> Iterator[Step]:
+    """Yield late duplicates of the last messages to each running node, apart from polling."""
     network = player.network
     past = [each for each in network.sent if each not in network.in_flight]
     for node in network.nodes:

@@ -21,6 +21,7 @@ def simplify(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case 
             return f"“{value}”"
         case {"hash": _}:
             return "a record"
+        # The reply to a planned produce, of which only the batches are shown.
         case {"ok": [_, [{"first": _}, *_] as batches]}:
             return simplify(batches, depth - 1)
         case {"segment_id": segment, "first": first}:

@@ -94,6 +94,7 @@ def draw_clusters(*clusters: DrawnCluster, has_ranges: bool = False) -> list[lis
     ranges |= {each.range_id for cluster in clusters for each in cluster.copies}
     sets = {(each, one.replica_set) for some in listed for each, one in some.segments.items()}
     has_topics = len({each.topic for each in ranges}) > 1 or any(len(v.vnodes) > 1 for v in views)
+    # `dict(sets)` is shorter if a segment is listed with two different sets of replicas.
     has_sets = has_topics or len(sets) > len(dict(sets)) or any(each.brokers for each in clusters)
     detail = Detail(has_topics, has_topics or has_ranges or len(ranges) > 1, has_sets)
     return [list(ClusterDrawing(each, detail).boxes()) for each in clusters]
@@ -259,6 +260,7 @@ class ClusterDrawing:
             str(offset) + f" in {detail.range_name(each)}" * detail.has_ranges
             for each, offset in sorted(front.offsets.items())
         )
+        # `rolling` has the pending rolls, and `fencing` the fences that await their replies.
         owed = sorted(detail.segment_name(each.segment_id) for each in front.rolling.values())
         awaited = sorted(
             detail.segment_name(each.segment_id)

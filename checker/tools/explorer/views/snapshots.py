@@ -225,6 +225,7 @@ def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> boo
         case View() if cluster.plane is None:
             cluster.plane = value
         case state_types.Copies() | Log() if copy := COPY.fullmatch(name):
+            # The groups of `COPY` are the broker, the range's number and the segment's number.
             segment_id = state_types.segment_of(int(copy[3]))
             held = cluster.copies[
                 segment_id._replace(range_id=state_types.range_of(int(copy[2] or 0)))
@@ -330,6 +331,8 @@ def _add_script_state(cluster: DrawnCluster, name: str, value: Hashable) -> bool
 
 def _carried_message(task: Task) -> MessageInFlight | None:
     """Return the batch, fence or reply that a pending action of a script delivers, or None."""
+    # `given` holds the arguments of the pending action. The cases are a batch with its reply, a
+    # batch, a fence, and a fence with its reply.
     match task.given:
         case (_, vocabulary.Dispatch() as sent, reply):
             return message_of(task.front, format_records(sent.records, record_text), sent, reply)
@@ -422,6 +425,8 @@ def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
 
     FenceCore stores plain integers where other models store the values of the reference.
     """
+    # `cp` is the control plane's list of segments. The other variables are named by their content
+    # and owner: `cached f1` is the head that f1 writes to, and `next f1` its counter.
     cluster, size = DrawnCluster(_fencecore_view(variables["cp"])), vocabulary.ByteSize(0)
     for name in (each.removeprefix("view ") for each in variables if each.startswith("view ")):
         head, owed = variables[f"cached {name}"], variables[f"owed {name}"]

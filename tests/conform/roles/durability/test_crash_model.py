@@ -90,6 +90,7 @@ def allowed_folders(operations):
     folders = set()
     for chosen in product(*choices):
         fate = dict(zip(changes, chosen, strict=True))
+        # Of two ordered changes, no byte of the later one arrives unless the earlier one is whole.
         if any(fate[a] != WHOLE and (fate[b] == WHOLE or fate[b][0]) for a, b in ordered):
             continue
         if (result := carried_out(zip(changes.values(), chosen, strict=True))) is None:
@@ -106,6 +107,8 @@ def allowed_folders(operations):
 
 def random_operations(dice):
     """Begin with a safe file that ends near the edge of a sector, and an unsynced subfolder."""
+    # The fields are `Naming(inode, old name, new name, path)`, `Write(file, path, offset, data, old
+    # size)` and `Sync(inode or None for all, path, positions covered)`. No path is needed here.
     operations = [
         Naming(Inode(FIRST_FILE), None, NAMES[0], ""),
         Write(FIRST_FILE, "", 0, b"." * dice.randrange(510, 516), 0),
@@ -182,6 +185,7 @@ def test_the_model_leaves_exactly_the_folders_that_the_chapter_allows(seeds):
                 files.sync(operation)
             else:
                 files.change(position, operation)
+            # The first three operations only set up the safe file.
             if position < 3:
                 continue
             allowed = allowed_folders(operations[: position + 1])

@@ -168,6 +168,7 @@ def test_writes_that_the_trace_cannot_show_are_refused(reason, tmp_path):
 
 
 def test_a_sync_misses_a_write_that_overlaps_it():
+    # Thread 1 writes "x" to /d/a, and then "y" while thread 2 is inside its fsync.
     trace = r"""1 openat(AT_FDCWD, "", O_RDWR|O_CREAT, 0666) = 3<\x2f\x64\x2f\x61>
 1 clone(child_stack=0x1, flags=CLONE_VM|CLONE_FILES) = 2
 1 write(3<\x2f\x64\x2f\x61>, "\x78", 1) = 1
@@ -197,6 +198,8 @@ def test_unknown_calls_and_threads_that_end_in_a_call_are_passed_over():
 
 
 def test_appends_are_lost_from_the_end_and_a_header_is_lost_alone():
+    # `Write(file, path, offset, data, old size)`: an append, an overwrite at 0, and another append.
+    # Losing the first takes the third with it.
     files = after([Write(1, "a", 8, b"x", 8), Write(1, "a", 0, b"h", 9), Write(1, "a", 9, b"y", 9)])
 
     assert files.with_dependents({0}) == {0, 2}
@@ -204,6 +207,7 @@ def test_appends_are_lost_from_the_end_and_a_header_is_lost_alone():
 
 
 def test_an_overwrite_is_torn_only_between_sectors_and_an_append_anywhere():
+    # The file has 2,048 bytes, in sectors of 512. `Tear(0, n)` keeps n bytes of the only write.
     small, large, appended = (
         after([Write(1, "a", offset, b"x" * size, 2048)]).tears(0)
         for offset, size in ((0, 512), (500, 100), (2048, 10))

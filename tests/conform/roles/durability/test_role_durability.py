@@ -143,6 +143,7 @@ def test_a_checksum_has_to_cover_all_of_a_large_record(conform, tmp_path, monkey
         return iter([start, steps[0], *filter(is_large, steps)])
 
     monkeypatch.setitem(WORKLOADS, "store", (replace(long, script=script),))
+    # This store's checksum covers only the first MiB of a line.
     argv = edited_store(tmp_path, ("${hashOf(text)", "${hashOf(text.slice(0, 2 ** 20))"))
 
     code, said = conform(argv, DAMAGE)
@@ -171,6 +172,7 @@ def test_a_torn_write_does_not_excuse_a_state_that_the_vnode_never_had(conform, 
 
 def test_a_report_has_only_the_standard_error_of_its_own_restart(conform, tmp_path, monkeypatch):
     shorten(monkeypatch, 3)
+    # This store logs "opened" when it starts, and fails because it verifies no checksum.
     logs = 'if (!/spare|handshake/.test(root)) console.error("opened"); //'
     argv = edited_store(tmp_path, ("sync(root); //", logs), ("line === withChecksum(text)", "true"))
 
@@ -182,6 +184,8 @@ def test_a_report_has_only_the_standard_error_of_its_own_restart(conform, tmp_pa
 
 @pytest.mark.parametrize("obstacle", ["io_uring", "symbolic link", "tcp"])
 def test_a_crash_of_the_program_is_no_limit_of_tracing(obstacle, conform, tmp_path):
+    # The store exits once it has a second copy. That is a failure, even where the obstacle would
+    # otherwise leave power losses untested.
     edits = [("sync(draft);", "sync(draft); if (this.copies.size > 1) process.exit(7);")]
     if obstacle == "symbolic link":
         link = 'if (name === "disk.json") fs.symlinkSync(name, `${draft}.link`);'
@@ -345,6 +349,7 @@ def test_an_unsynced_deletion_may_only_take_back_the_latest_step(stale, code, co
 
 
 def test_a_program_has_to_finish_at_a_flush(conform, tmp_path):
+    # This store says in every answer that it still has work pending.
     argv = edited_store(tmp_path, ("sends, revision", "sends, pending: true, revision"))
 
     assert conform(argv, "plain-requests")[0] == Exit.BROKEN

@@ -100,6 +100,7 @@ def test_a_trace_that_is_cut_anywhere_gives_the_calls_before_the_cut(seeds):
         text = "".join(lines)
         cut = text[: dice.randrange(len(text))]
 
+        # A call's last item is the index of the line on which it returned.
         complete = [call for call in returned if call[-1] < cut.count("\n")]
         assert parsed(cut.splitlines(keepends=True)) == complete, seed
 
