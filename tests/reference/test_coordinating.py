@@ -1,4 +1,9 @@
-"""The coordinators' decisions: failover, orphaned fences, overruns, retention, age rolls."""
+"""The coordinators' decisions: failover, orphaned fences, overruns, retention, age rolls.
+
+The second argument of a failover or healing rule is the live brokers, and a failed copy is a pair
+(segment, broker). A fence is *orphaned* if no seal has followed it. An *overrun* is a copy that
+goes beyond its segment's sealed end, the *edge*.
+"""
 
 from collections.abc import Iterable
 
@@ -285,6 +290,7 @@ def test_a_failed_copy_of_a_sealed_segment_on_a_live_broker_moves_nobody() -> No
 
 def test_the_first_dead_replica_gives_its_place_to_the_lowest_live_broker_outside_the_set() -> None:
     """[HEA-27, HEA-28, S5] One at a time, by ascending segment."""
+    # Each candidate is (segment, dead broker, its replacement).
     b0 = Broker("b0")
     metadata = listing(closed(S1, replicas=(B1, B3)), closed(S0, replicas=(B3, B2, b0)))
 

@@ -1,4 +1,8 @@
-"""A frontend as a whole: opened, driven at random, and beside other frontends."""
+"""A frontend as a whole: opened, driven at random, and beside other frontends.
+
+A random step is (a method of `Cluster`, the index of a frontend, a number that selects the method's
+arguments). Segments *tile* if each begins at the *edge*, the sealed end, of the one before.
+"""
 
 import pytest
 from hypothesis import given, settings
@@ -122,6 +126,8 @@ def test_whatever_happened_every_roll_settles_and_every_range_takes_writes_again
     steps: list[tuple[str, int, int]],
 ) -> None:
     """[ROL-38, ROL-39, RFR-30, RFR-31, RNG-1, P1, P2, P3, P7, P9, P10] Without a restart."""
+    # At the end, each of the three frontends writes three records, and all nine must be
+    # acknowledged.
     cluster = cluster_of(3)
     for step, who, pick in steps:
         getattr(cluster, step)(who, pick)

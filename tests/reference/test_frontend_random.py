@@ -74,6 +74,7 @@ def call(  # noqa: PLR0911 # one case for each call
     front: Frontend, counter: Counter, name: str, seq: int, number: int
 ) -> Frontend:
     """Apply the named call to both the frontend and `counter`, a simple model of its offsets."""
+    # `seq` selects a segment. `number` gives the call its length, offset or time.
     end = Offset(counter.starts.get(seq, 0) + number)
     match name:
         case "plan":

@@ -1,4 +1,9 @@
-"""How a frontend applies the coordinators' seals and replica moves to its own state."""
+"""How a frontend applies the coordinators' seals and replica moves to its own state.
+
+A frontend's *head* is its cached active segment, and `counting(n)` sets its *counter*, the next
+offset. `opened(segment, start)` and `sealed(segment, length)` are commands, and a sealed segment
+ends at its *edge*. `answering(reply, view)` is a control plane with one fixed answer.
+"""
 
 from dataclasses import replace
 
@@ -59,6 +64,7 @@ def moved(segment_id: SegmentId, *replica_set: Broker) -> SetSegmentReplicas:
 
 def busy() -> Frontend:
     """A frontend that writes to the first segment, and awaits the fence of its pending roll."""
+    # The segment starts at offset 0, and its fence was sent at time 5.
     return replace(
         frontend(opened(S0)),
         offsets=counting(9),

@@ -1,4 +1,9 @@
-"""Placement against rows recorded from a broker, and by its rules."""
+"""Placement against rows recorded from a broker, and by its rules.
+
+`place` takes the segment, the brokers and the number of replicas. Then come the attribute to spread
+by, the brokers' attributes, the least number of *domains* (values of that attribute), and the
+policy.
+"""
 
 import json
 from collections import Counter

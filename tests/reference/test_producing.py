@@ -1,4 +1,10 @@
-"""Producing: planning, replicating, adopting."""
+"""Producing: planning, replicating, adopting.
+
+`writer(counter, tally)` is a frontend whose *head* (cached active segment) is `S0`. The *counter*
+is its next offset, which `counting(n)` also gives, and the *tally* is the bytes sent to the head.
+`halves()` has a split topic, so the keys `LOW` and `HIGH` form one *group* for each range.
+`Primary` gives prepared replies, and `nobody` is a control plane that must not be asked.
+"""
 
 from dataclasses import replace
 
@@ -40,6 +46,7 @@ from tests.support.oracles.writers import HIGH, LOW, failing_for, halves, planne
 
 def test_a_dispatch_says_all_that_a_primary_needs() -> None:
     """[PRD-15] The base is the segment's start, the offsets are the plan's."""
+    # The segment starts at 3, with the primary B2. The two records are planned for offsets 5 and 6.
     front = frontend(opened(S0, 3, (B2, B1)))
 
     _, reply = produce_plan(replace(front, offsets=counting(5)), TOPIC, batch(2), nobody)
@@ -101,6 +108,7 @@ def test_a_plan_tallies_what_it_sends_and_owes_a_roll_at_the_threshold() -> None
 
 def test_a_crossed_threshold_keeps_the_roll_that_is_owed_already() -> None:
     """[ROL-11, ROL-13, S25, S28, D27] With its send mark, and that of another segment too."""
+    # The owed roll's fence was sent at time 9. At time 10, its retry after 100 ms is not due.
     size = encoded_size(batch(1)[0])
     front = replace(
         writer(tally=size),

@@ -1,4 +1,8 @@
-"""Heads with several replicas or none, and what a frontend is opened with."""
+"""Heads with several replicas or none, and what a frontend is opened with.
+
+A *head* is a frontend's cached active segment. Once it is full, the frontend *owes a roll*: it has
+to fence and seal it. `nobody` is a control plane that must not be asked.
+"""
 
 from dataclasses import replace
 
@@ -97,6 +101,7 @@ def test_a_frontend_opens_with_one_replica_and_hard_placement_by_default() -> No
 
 def test_a_placement_without_a_policy_accepts_too_few_domains() -> None:
     """[PLC-11] Who names no policy wants no refusal."""
+    # One replica, spread by rack, cannot cover the two racks that are asked for.
     assert place(S0, [B1], 1, "rack", Map(), 2) == (B1,)
 
 

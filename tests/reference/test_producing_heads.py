@@ -1,4 +1,10 @@
-"""Producing: opening a head, and placing the segment that is opened."""
+"""Producing: opening a head, and placing the segment that is opened.
+
+`frontend(*commands)` has the metadata after commands such as `opened(segment, start, replicas)`.
+Its *head* is its cached active segment. `counting(n)` is its next offset (the *counter*), and
+`numbering(n)` its next segment number (the *sequence*). `dispatches` lists each planned batch with
+its first and last offset. `answering(reply, view)` and `nobody` stand in for the control plane.
+"""
 
 from dataclasses import replace
 
@@ -232,6 +238,7 @@ def test_a_topics_policy_spreads_its_segments_in_place_of_the_frontends_own_rule
     policy: TopicPolicy | None, covered: int
 ) -> None:
     """[PLC-14, S32] Also one that turns spreading off; an undefined name changes nothing."""
+    # Nine domains are impossible, so the refusal reveals how many were counted, and thus by what.
     front = frontend(
         BindTopicPolicy(TOPIC, PolicyName("gold")), brokers=(B1, B2, B3), copies=3, min_domains=9
     )

@@ -1,4 +1,8 @@
-"""Producing: the size of a record, and the range that it goes to."""
+"""Producing: the size of a record, and the range that it goes to.
+
+Keys hash to 16 positions. `halves()` is a frontend whose topic is split, with the key `LOW` in
+`LEFT` and `HIGH` in `RIGHT`. The control plane `nobody` and the primary `unsent` fail if called.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,9 @@
-"""What a frontend does with topics, ranges, commits and policy names."""
+"""What a frontend does with topics, ranges, commits and policy names.
+
+`frontend(*commands)` has a *view* (cached metadata) of the topic after these commands. Its
+*journal* lists the commands that have changed that view. A call's last argument is the control
+plane. To *reshape* is to split or merge.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,10 @@
-"""The control plane: every command, its checks in their order, and what no sequence can break."""
+"""The control plane: every command, its checks in their order, and what no sequence can break.
+
+`r(n)` is a range of the topic `T`, and `s(n, m)` its segment m. `after(*commands)` is the metadata
+after commands such as `register(segment, start)` and `seal(segment, length)`, and `tell` returns
+one reply. `HEAD` opens `s(0, 0)`, `CLOSED` also seals it at 3, `HALVES` splits `r(0)` into `r(1)`
+and `r(2)`, and `MOVING` begins to migrate `T`. *Buddies* are the two halves of one block of keys.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,8 @@
-"""The control plane under commands in any order."""
+"""The control plane under commands in any order.
+
+A range's *block* is its interval of key positions. `r(0)` is the first range of the topic `T`, and
+`s(0, n)` is its segment n.
+"""
 
 from collections.abc import Iterable
 

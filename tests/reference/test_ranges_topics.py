@@ -1,4 +1,9 @@
-"""The control plane: sealed and deleted topics, positions, policies, and topics that move."""
+"""The control plane: sealed and deleted topics, positions, policies, and topics that move.
+
+`after(*commands)` returns the metadata. `T` and `U` are topics, `r(n)` is a range, `s(n, m)` a
+segment, and `at(*ranges)` puts the group `G` at their starts. The commands `HEAD` create `T` with
+an active segment, and `HALVES` create it and split it into `r(1)` and `r(2)`.
+"""
 
 from dataclasses import replace
 

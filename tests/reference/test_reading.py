@@ -1,4 +1,11 @@
-"""Reading: which segment one read asks, and what it answers."""
+"""Reading: which segment one read asks, and what it answers.
+
+`reader(*commands, root=n)` is a frontend whose *counter*, the end that it knows of `ROOT`, is n.
+`three()` opens `S0` to `S2` at 0, 2 and 4, and seals the first two. Other segments come from
+`opened(id, start, replicas)` and `sealed(id, length)`, or are `closed(start, length)`. A `Shelf`
+serves each `stretch(first, count)` of records, and notes (broker, segment, offset, limit) in
+`asked`.
+"""
 
 from dataclasses import replace
 

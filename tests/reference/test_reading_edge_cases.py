@@ -1,4 +1,9 @@
-"""Reading: what a consumer is told where a store has less than the control plane lists."""
+"""Reading: what a consumer is told where a store has less than the control plane lists.
+
+`consume(front, cursor, max_records, stores, LEFT)` first reads the parent `ROOT`, whose end the
+frontend takes to be `root`. The cursor `at(1, 0)` has passed that parent. `sealed` takes a length,
+and a `Skip` has the first missing offset and the count.
+"""
 
 from malachi_model.reference.reading import read, read_consume, stream_history
 from malachi_model.spec.commands import DeleteSegment

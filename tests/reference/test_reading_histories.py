@@ -1,4 +1,10 @@
-"""Reading: the pages of a range's history."""
+"""Reading: the pages of a range's history.
+
+A *history* has the range's *slice* (its keys) of each ancestor, and then its own records.
+`at(source, offset)` is a cursor into these. `history(front, range, page_size, stores)` reads all
+pages. `root=` and `left=` are the ends that the frontend knows, and `stretch(first, count, key)`
+makes stored records. The key `HIGH` lies outside `LEFT`.
+"""
 
 from dataclasses import replace
 
@@ -68,6 +74,7 @@ def test_a_history_that_is_done_stays_done_before_any_other_check() -> None:
 
 def test_a_whole_history_is_read_into_one_list() -> None:
     """[RDG-29, S34, P8] By pages of 1000 records."""
+    # Item 3 of a request to the store is its limit of records.
     front = reader(opened(S0), root=2500)
     shelf = Shelf({S0: stretch(0, 2500)})
 

@@ -1,4 +1,11 @@
-"""Reading: the pages of a consumer's stream."""
+"""Reading: the pages of a consumer's stream.
+
+`consume(front, cursor, budget, stores, range)` reads up to `budget` records. In the cursor
+`at(source, offset)`, the sources are the range's ancestors and then itself. Of an ancestor, `LEFT`
+gets only its *slice*: the key `LOW`, but not `HIGH`. `reader(..., root=n)` knows that `ROOT` ends
+at n. A `Shelf` stores each `stretch(first, count)`, and `three()` and `THREE` have three segments
+of two records.
+"""
 
 from dataclasses import replace
 

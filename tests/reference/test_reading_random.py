@@ -28,6 +28,7 @@ written = st.lists(
 
 def settled(steps: Iterable[tuple[str, int, int]]) -> tuple[Cluster, Frontend]:
     """A cluster after these steps, and a frontend that has recovered since."""
+    # A step names a method of `Cluster`, a frontend, and a number that selects the arguments.
     cluster = Cluster()
     for _ in range(2):
         cluster.join()

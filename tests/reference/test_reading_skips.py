@@ -1,4 +1,10 @@
-"""Reading: what a consumer is told of an ancestor that lost records."""
+"""Reading: what a consumer is told of an ancestor that lost records.
+
+The consumer of `LEFT` reads its parent `ROOT` as source 0, and keeps the key `LOW` but not `HIGH`.
+Its cursor is `at(source, offset)`, and 9 is the size of a page. `root=n` is the frontend's
+*counter*, the end that it knows, and an *edge* is a sealed end. A `Skip` begins with the consumer's
+range, the source's range, the first lost offset and the count.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,9 @@
-"""Refreshing: installing a view, keeping a journal, replaying it."""
+"""Refreshing: installing a view, keeping a journal, replaying it.
+
+A *view* is a frontend's cached metadata. A refresh may install one that is older than the
+frontend's own commands, so the *journal* keeps those for a replay. `busy()` is a frontend with an
+entry in each of its tables, and `sealed(segment, length)` is a command.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,8 @@
-"""Refreshing where more than one range is stale."""
+"""Refreshing where more than one range is stale.
+
+A cached active segment (*head*) or a pending roll is stale once the metadata lists its segment as
+`sealed(segment, length)`.
+"""
 
 from dataclasses import replace
 

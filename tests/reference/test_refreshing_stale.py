@@ -1,4 +1,10 @@
-"""Refreshing: dropping what a newer view has moved past, and recovering after a restart."""
+"""Refreshing: dropping what a newer view has moved past, and recovering after a restart.
+
+`busy()` is a frontend whose *head* (cached active segment) is `S0`. It owes that segment's roll,
+and awaits the fence that it sent at time 5. `counting(n)` is its next offset (the *counter*), and
+`numbering(n)` its next segment number. The commands `opened(id, start)` and `sealed(id, length)`
+give a segment its *edge*, start plus length. To *seed* is to take over what a recovery has found.
+"""
 
 from dataclasses import replace
 

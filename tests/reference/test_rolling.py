@@ -1,4 +1,10 @@
-"""Rolling: recording a seal or a fence's answer, and handling a refusal by a sealed segment."""
+"""Rolling: recording a seal or a fence's answer, and handling a refusal by a sealed segment.
+
+`roller(counter)` is a frontend with that next offset, whose *head* (cached active segment) is `S0`.
+It *owes* the roll of `S0` (in `rolling`), and awaits the answer to its fence (in `fencing`). The
+offset given to `record_seal`, `record_fence` and `forget_sealed` is where the store says that the
+segment ends. The number in `opened`, `head_of` and `roll_of` is a start, and in `sealed` a length.
+"""
 
 from dataclasses import replace
 

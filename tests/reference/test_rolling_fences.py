@@ -1,4 +1,10 @@
-"""Rolling: owing a roll, sending its fence, awaiting the answer, a roll on demand."""
+"""Rolling: owing a roll, sending its fence, awaiting the answer, a roll on demand.
+
+A frontend *owes* `roll_of(segment, start, sent_at)` until the segment is sealed, and awaits
+`fencing_of(segment, sent_at)`. `roller(next_offset)` has both for `S0`, sent at time 5. Two
+`Millis` in a call are the time now and the length of the wait. `numbering(n)` is the next segment
+number.
+"""
 
 from dataclasses import replace
 

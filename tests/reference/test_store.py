@@ -1,4 +1,8 @@
-"""The segment store: a log that can be fenced, and replication of batches to a majority."""
+"""The segment store: a log that can be fenced, and replication of batches to a majority.
+
+`fence` returns (log, end, bytes). `append_with_quorum` takes the copies by broker, the replicas
+with the primary first, the segment's start, the batch, and the followers that it reaches.
+"""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,10 @@
-"""The covering search against a plain one, on seeded random nodes that know nothing of brokers."""
+"""The covering search against a plain one, on seeded random nodes that know nothing of brokers.
+
+The network keeps every message, so a plain state is (ghost, state of each node, events sent). The
+*ghost* is the value of the history variables, which a step changes through a *note*. An event is
+(receiver, word). The covering search keeps a set of states for each node, and writes sets as bit
+masks. Its *wide* form merges more states, and so may reach too many.
+"""
 
 from itertools import product
 from random import Random
@@ -42,6 +48,8 @@ class _Toy:
     """Three nodes and a ghost with random tables, and a relay that answers one pair of words."""
 
     def __init__(self, seed):
+        # `table` maps (state, event) to (next state, events sent, note). Each ghost enables one
+        # further event, which is in `offered`.
         random = Random(seed)
         self.pair = [(RELAY, 0), (RELAY, 1)]
         events = [*product(NODES, WORDS), *self.pair]
@@ -77,6 +85,7 @@ class _Toy:
         return [state % 2]
 
     def sends(self, inbox):
+        # The relay has no state. It sends its event once both words of the pair were sent to it.
         return self.bits([self.relayed]) if inbox == self.bits(self.pair) else 0
 
     def run_that_sends(self, inbox, _wanted):
@@ -86,6 +95,7 @@ class _Toy:
         return self.next_ghost[ghost, self.signals.values[note]]
 
     def summary(self, ghost):
+        # A note is visible if it changes this ghost. An offer always is.
         seen = {OFFER, *(note for note in NOTES if self.next_ghost[ghost, note] != ghost)}
         phase = _ToyPhase(frozenset(seen), self.binding[ghost])
         return GhostSummary(self.bits([self.offered[ghost]]), phase, ghost)
@@ -141,6 +151,8 @@ def test_the_exact_search_reaches_what_the_plain_one_does_and_the_wide_one_no_le
 
 @pytest.mark.parametrize("seeds", SEEDS, ids=str)
 def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
+    # `witness` gives the events that lead to the chosen states. The lookup fails if one of them is
+    # impossible, and the run must send every message that the covering state has.
     for seed in seeds:
         toy, random = _Toy(seed), Random(seed)
         graph = Graph(toy, node_sets(toy), toy)

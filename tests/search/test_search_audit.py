@@ -1,4 +1,9 @@
-"""The audit reports each way in which a model can break the assumptions of the search."""
+"""The audit reports each way in which a model can break the assumptions of the search.
+
+`counters()` is a toy model with the variables `left` and `right`. The tests add a faulty
+`Step(name, rule_name, reads, writes, rule)` or `Law(name, rule_id, sentence, reads, holds)`. A rule
+gets the values that it reads, and returns each `Outcome(label, written_values)`.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -267,6 +272,7 @@ def test_an_initial_value_that_can_change_is_named(golden) -> None:
 
 
 def test_the_audit_reports_equal_values_of_different_types(golden) -> None:
+    # The rule writes True, which equals the counter's value 1.
     def rule(left: int) -> list[Outcome]:
         return [Outcome("truth", (left == left,))] if left > 0 else []  # noqa: PLR0124 - any truth
 

@@ -54,6 +54,7 @@ def test_a_branch_is_listed_until_it_is_taken(probed):
 
 
 def test_an_error_keeps_its_line(probed):
+    # `sign(13)` raises in line 10 of `SOURCE`.
     with pytest.raises(ValueError, match=r"^$") as raised:
         probed[0](13)
 

@@ -1,4 +1,9 @@
-"""Long searches: checkpoints, kills, memory that runs short, disks that are full."""
+"""Long searches: checkpoints, kills, memory that runs short, disks that are full.
+
+`SIZE` is the frontends, segments and batches of the benchmark model `fencecore`, and `WHOLE` its
+states, transitions and depth. `counters(n)` has two counters that rise to n. A *row* is a packed
+state, and machine code takes over after `plain_states` states.
+"""
 
 import errno
 import json
@@ -94,6 +99,9 @@ print(report.states, report.transitions, report.depth, report.verdict)
 @pytest.mark.slow
 @sample_and_sweep("kills", 4, 20)
 def test_kills_change_nothing(kills, tmp_path: Path) -> None:
+    # The child prints "kept" at each checkpoint, and is killed soon after. The next child resumes
+    # in the same folder, unless the search was over. Each finished search must have the right
+    # counts.
     draw = random.Random(20)
     whole = " ".join(map(str, WHOLE)) + " holds\n"
     killed = 0
@@ -200,6 +208,7 @@ def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None
 
 @pytest.mark.slow
 def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The process seems to fill its budget already, so the rows go to files.
     monkeypatch.setattr(
         "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
     )

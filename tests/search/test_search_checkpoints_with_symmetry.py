@@ -1,4 +1,8 @@
-"""A search up to symmetry that is stopped, or killed, goes on as if it never was."""
+"""A search up to symmetry that is stopped, or killed, goes on as if it never was.
+
+`fencecore(frontends, segments, batches)` has interchangeable frontends. The toy model `trio` has
+interchangeable counters, and `painted` interchangeable colours.
+"""
 
 import random
 import shutil
@@ -121,6 +125,7 @@ def test_kills_change_nothing_up_to_symmetry(kills, tmp_path: Path) -> None:
 def test_a_checkpoint_of_the_other_kind_of_search_is_refused(
     tmp_path: Path, first: str, golden
 ) -> None:
+    # Each kind has its own folder, so copy the checkpoint to where the other kind looks.
     was_reduced = first == "up to symmetry"
     begun = kept(tmp_path, symmetry=was_reduced, plain_states=10)
     search(painted(6), max_states=60, options=begun)

@@ -1,4 +1,9 @@
-"""The compiled search, held against the plain one."""
+"""The compiled search, held against the plain one.
+
+The compiled search packs each state into a *row* of 64-bit words. The models are the benchmark
+`fencecore(frontends, segments, batches)`, and `counters(n)`, whose two counters rise from 0 to n.
+`below(n)` is the invariant that the right counter stays below n.
+"""
 
 import os
 import random
@@ -41,6 +46,7 @@ def test_an_expensive_goal_is_counted_only_in_the_first_layers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The same layers in both engines, and then it is said that there are more."""
+    # Of the 31 * 31 states, 28 * 31 have left > 2. `MOST_ASKED` limits the goal's evaluations.
     model = counters(30, goals=(Goal("far", ("left", "right"), lambda left, _: left > 2),))
     monkeypatch.setattr(evaluation, "MOST_ASKED", 31 * 31)
     whole = search(model, options=PLAIN).goals
@@ -139,6 +145,7 @@ def drawn(seed, idle=0):
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
+    # Only a large search regroups its steps. Lower the thresholds, so that this one does.
     monkeypatch.setattr(compiled_search, "LARGE", 20)
     monkeypatch.setattr(compiled_search, "SAMPLE", 2)
     model = drawn(seed)
@@ -152,6 +159,8 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
 @pytest.mark.parametrize("seed", range(20, 40))
 def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):
     """An arrival has two words of bits, and the last one stands for all later steps."""
+    # A state's arrival is the step that first reached it. Idle steps move the real ones across the
+    # ends of both words.
     model = drawn(seed, idle)
 
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
@@ -162,6 +171,7 @@ def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
     offered, take_in = [], Partition.add_states
 
     def counting(partition, machine, rows):
+        # `rows` is (address, number of rows).
         offered.append(rows[1])
         take_in(partition, machine, rows)
 
@@ -223,6 +233,7 @@ def test_rows_widen_when_one_step_yields_more_new_values_than_fit() -> None:
 
 
 def test_rows_of_three_words_are_searched_as_well() -> None:
+    # 140 counters of one bit need three words. Only the last eight rise, to keep the search small.
     model = wide(140, 1)
     limited = replace(model, initial={**model.initial, "gate": 132})
 
@@ -262,6 +273,7 @@ def test_a_small_scope_needs_no_compiler() -> None:
 def test_machine_code_is_compiled_once_and_read_from_then_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # There is one version of the code for each number of words in a row.
     compiled_for = []
 
     def compile_it(_source, constants, _called):
@@ -320,6 +332,9 @@ def test_the_search_does_without_the_compiler_when_memory_is_short(
 
 
 def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
+    # A kernel takes its arguments from a block of memory, its context: the input rows (IN), a hash
+    # table (SEEN), and an array for the new rows (LOG). Build two equal contexts, for rows of two
+    # words with duplicates, and give one to each version.
     draw = random.Random(7)
     rows = [1 << 63 | draw.randrange(40), draw.randrange(1 << 64)] * 2
     for _ in range(300):

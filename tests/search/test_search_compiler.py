@@ -1,4 +1,8 @@
-"""The compiler of kernels, held against Python itself."""
+"""The compiler of kernels, held against Python itself.
+
+A *kernel* is a function in a small subset of Python. Its argument `context` is the address of an
+array of 64-bit words, which it reads with `load` and writes with `store`.
+"""
 
 import random
 
@@ -36,6 +40,7 @@ def expression(draw, depth=3):
 
 def statements(draw, depth, *, is_in_loop=False):
     """Yield the source lines of random statements, nested at most `depth` deep."""
+    # The kinds 0 to 4 are simple statements, 5 is an `if`, and 6 to 8 are loops.
     for _ in range(draw.randint(1, 3)):
         one, other = draw.sample(NAMES, 2)
         value, kind = f"({expression(draw)} & 0xFFF) - 999", draw.randrange(9 if depth else 5)
@@ -75,6 +80,7 @@ def function(name, draw):
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
+    # Words 0 to 3 are inputs, 4 to 6 get the final variables, and 7 counts the calls of `helper`.
     draw, names, context = random.Random(seed), [f"f{n}" for n in range(40)], memory.Block(8)
     source = HELPER + "".join(function(name, draw) for name in names)
     known = {"SMALL": 5, "LARGE": -0x61C8864680B583EB, "CALLS": context.address + 7 * 8}

@@ -1,4 +1,8 @@
-"""An invalid model gets a clear error, instead of a crash or a vacuous pass."""
+"""An invalid model gets a clear error, instead of a crash or a vacuous pass.
+
+Most tests spoil `counters()`, a toy model whose *parts* (state variables) are `left` and `right`. A
+`Step` takes its name, its rule's name, the parts that it reads, those that it writes, and the rule.
+"""
 
 import subprocess
 import sys

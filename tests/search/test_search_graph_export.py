@@ -1,4 +1,9 @@
-"""The reachable graph, slices and views of it, and what other tools are given."""
+"""The reachable graph, slices and views of it, and what other tools are given.
+
+A *view* projects the graph on some variables, and a step that changes none of them is *silent*. The
+toy models are `counters` (two counters from 0 to 3, which can swap), `relay(losses)` (a letter that
+is resent until it arrives) and `diners` (two philosophers who can deadlock).
+"""
 
 import json
 import random
@@ -152,6 +157,8 @@ def simulates(
     pairs: set[tuple[int, int]],
 ) -> bool:
     """Return whether each arrow of one node is matched by the other, by the definition."""
+    # `seen[n]` is what the view shows of node n, and `pairs` are the nodes still taken as
+    # equivalent. `right` may take silent steps before it matches an arrow of `left`.
     for arrow in arrows:
         if arrow.source != left:
             continue
@@ -285,6 +292,7 @@ def test_the_command_writes_graphml_to_a_file(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_command_shows_the_view_of_one_frontend(capsys: pytest.CaptureFixture[str]) -> None:
+    # The label occurs once in each node, and the whole graph has 2,857 states.
     project = ["--project", "cached f0", "--project", "owed f0"]
 
     merged = run(["graph", "fencecore-2-1-1", *project]), capsys.readouterr().out

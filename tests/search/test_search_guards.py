@@ -1,4 +1,8 @@
-"""A guard saves calls of a rule that is not enabled, and changes no result."""
+"""A guard saves calls of a rule that is not enabled, and changes no result.
+
+The left counter's rule is enabled below 3. So `LOOSE` agrees with it, while `TIGHT` wrongly shuts
+out the step from 2 to 3.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,8 @@
-"""What a search holds in memory: rows go to files in time, and come back only in portions."""
+"""What a search holds in memory: rows go to files in time, and come back only in portions.
+
+A *row* is a packed state. `Partition(words)` is one half of the visited set, for rows of so many
+words. `make_room_or_stop(partitions, more_rows)` returns why the search must stop, or None.
+"""
 
 import errno
 import os
@@ -61,6 +65,7 @@ def test_inserting_rows_in_chunks_on_disk_equals_inserting_them_at_once(tmp_path
 def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # `held` fakes the memory in use: 80 of 100 MB, then 94, and 60 once the rows are in files.
     budget, held = RamBudget(100 << 20, tmp_path), iter([80 << 20, 94 << 20, 60 << 20, 60 << 20])
     monkeypatch.setattr(budgets, "resident_bytes", lambda: next(held))
 
@@ -88,6 +93,7 @@ def test_a_search_stops_if_spilling_rows_cannot_meet_the_memory_budget(
 def test_a_search_that_changes_its_layout_on_disk_stays_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # Wider rows need new partitions. More than one spill shows that those went to files too.
     spilled: list[int] = []
     spill = RamBudget.spill
 

@@ -46,6 +46,7 @@ def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.D
 
 
 def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
+    # One word holds two variables: 2 bits at shift 0, and 3 bits at shift 2.
     layout = BitLayout(1, (0, 0), (0, 2), (2, 3))
 
     assert layout.has_room_for([4, 8])
@@ -55,4 +56,5 @@ def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
 
 @pytest.mark.parametrize(("variables", "words"), [(56, 1), (57, 2), (120, 2), (121, 3)])
 def test_a_row_has_no_more_words_than_its_variables_need(variables: int, words: int) -> None:
+    # Each variable takes one bit. The first word has 56 bits for variables, and each other has 64.
     assert layout_for([2] * variables).words == words

@@ -1,4 +1,8 @@
-"""The search in plain Python, compared with a textbook search that caches nothing."""
+"""The search in plain Python, compared with a textbook search that caches nothing.
+
+In the toy model `counters()`, `left` and `right` rise from 0 to 3 and can swap. `below(n)` is the
+invariant `right < n`. `fencecore(frontends, segments, batches)` is a larger model.
+"""
 
 import os
 import subprocess
@@ -18,6 +22,7 @@ from tests.support.searches.search_models import below, counters
 
 
 def test_a_search_counts_distinct_states_and_all_transitions() -> None:
+    # A rule runs once for each value that it reads: 4 for each counter, and 16 pairs for the swap.
     report = search(counters())
 
     assert (report.states, report.transitions, report.depth) == (16, 40, 6)

@@ -1,4 +1,9 @@
-"""Liveness and deadlocks: goals that must stay reachable, or must eventually be reached."""
+"""Liveness and deadlocks: goals that must stay reachable, or must eventually be reached.
+
+In `relay(losses)`, a letter is resent until it arrives, and None allows any number of losses. In
+`locked_box`, the key can get locked inside. The `diners` deadlock unless they take their forks in
+one order. A goal's `owed` is its trigger, and a *lasso* is a run that ends in a loop.
+"""
 
 import random
 import time
@@ -301,6 +306,8 @@ def random_model(seed: int) -> Model:
 
 def is_broken(model: Model, goal: ProgressGoal) -> bool:
     """Return whether a goal is broken, by trying every set of states a run may stay in."""
+    # A label is "to N". A run can stay in a strongly connected set for ever if each fair step (0
+    # and 1) is disabled somewhere in it, or can be taken within it.
     moves = {
         (step, at): {int(outcome.label[3:]) for outcome in model.steps[step].rule(at)} - {at}
         for step in range(3)
@@ -350,6 +357,7 @@ def test_the_recorded_graph_has_the_counts_of_the_search() -> None:
 
 @pytest.mark.slow
 def test_a_graph_of_a_million_edges_is_cut_into_components_within_seconds() -> None:
+    # The edges of node n are `targets[starts[n]:starts[n + 1]]`: six each, mostly a little forward.
     nodes, edges = 200_000, 1_200_000
     draw = random.Random(1)
     starts = array("q", range(0, edges + 1, edges // nodes))

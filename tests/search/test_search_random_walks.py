@@ -1,4 +1,9 @@
-"""Random walks are repeatable by their seed, and are shrunk if they violate an invariant."""
+"""Random walks are repeatable by their seed, and are shrunk if they violate an invariant.
+
+`counters` has the steps "left up", "right up" and "swap", and `below(n)` demands `right < n`. In a
+report, `walked` is the length of the failing walk before shrinking, and `rests` counts the walks
+that ended with no step enabled.
+"""
 
 import os
 import subprocess
@@ -45,6 +50,7 @@ def test_walks_take_as_many_steps_as_they_are_given() -> None:
 
 
 def test_a_walk_ends_where_no_step_can_be_taken() -> None:
+    # Each walk has two steps: a letter is posted, and arrives.
     report = simulate(relay(0), walks=5, steps=50)
 
     assert (report.walks, report.steps, report.rests) == (5, 10, 5)
@@ -129,6 +135,7 @@ def _choices(model: Model, sentry: WalkMonitor, report: WalkReport) -> list[Choi
 
 
 def test_an_acyclic_run_drops_its_cycles() -> None:
+    # A choice is (step, outcome). Step 2 swaps the counters, so two in a row lead back.
     path = AcyclicRun(WalkMonitor(Tables(counters())))
 
     for choice in [(0, 0), (2, 0), (2, 0), (1, 0), (2, 0), (2, 0)]:

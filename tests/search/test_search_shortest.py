@@ -1,4 +1,8 @@
-"""All shortest counterexamples, not only the first."""
+"""All shortest counterexamples, not only the first.
+
+The toy model `counters` raises or swaps `left` and `right`, and `below(n)` demands `right < n`. The
+last argument of `all_shortest_traces` is the most traces to return.
+"""
 
 from dataclasses import replace
 

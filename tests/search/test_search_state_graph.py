@@ -1,4 +1,8 @@
-"""Reachability, components and shortest paths of the state graph agree with networkx."""
+"""Reachability, components and shortest paths of the state graph agree with networkx.
+
+The successors of state n are `targets[starts[n]:starts[n + 1]]`. A set of states is a bytearray
+with one flag for each state.
+"""
 
 import random
 import time
@@ -41,6 +45,7 @@ def drawn(starts, targets) -> nx.DiGraph:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
+    # States outside the region get the component -1.
     starts, targets, region, goals = random_graph(seed)
     graph = drawn(starts, targets)
 
@@ -60,6 +65,8 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
 
 @pytest.mark.slow
 def test_paths_within_a_subgraph_are_shortest() -> None:
+    # A path begins at an `owed` state, counts that state's depth, and stays within `avoiding`. For
+    # networkx, weighted edges from an extra node "begin" stand for those depths.
     scope = scope_named("settling")
     assert scope is not None
     recorded = build_graph(scope.build(), max_depth=9)
@@ -86,6 +93,7 @@ def test_paths_within_a_subgraph_are_shortest() -> None:
 
 @pytest.mark.slow
 def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
+    # No edge leads back, so every state reaches the last one, and a fair run can stay only there.
     states, edges = 100_000, 600_000
     draw = random.Random(1)
     starts = array("q", range(0, edges + 1, edges // states))

@@ -1,4 +1,8 @@
-"""The draw of a swarm run's kinds and settings."""
+"""The draw of a swarm run's kinds and settings.
+
+A swarm run uses only a few kinds of requests and faults, which `draw_kinds(dice, table, count)`
+chooses. The tables have `Kind(name, needs)` and `Setting(name, usual_value, other_values)`.
+"""
 
 from random import Random
 
@@ -30,6 +34,8 @@ def test_a_needed_setting_is_always_varied_and_another_sometimes():
 
 
 def test_only_the_kind_that_edited_code_needs_is_preferred():
+    # Every run reaches the edited code's "entry", but only those with the kind c reach its
+    # "branch".
     affinities = Affinities()
     for seed in range(200):
         kinds = draw_kinds(Random(seed), KINDS, 2)

@@ -1,4 +1,8 @@
-"""Search up to symmetry, held against the whole search."""
+"""Search up to symmetry, held against the whole search.
+
+A `Symmetry` has a name, a renaming of variables, one of steps, and a function that renames values.
+In `fencecore(frontends, segments, batches)`, the frontends are interchangeable.
+"""
 
 from collections.abc import Hashable
 from dataclasses import replace
@@ -88,6 +92,7 @@ def test_the_symmetry_classes_of_a_reduced_search_add_up_to_the_full_state_count
 
 
 def test_three_interchangeable_processes_reduce_to_one_state_per_symmetry_class() -> None:
+    # Three counters with five values each form 35 multisets.
     report = search(trio(4), options=REDUCED)
 
     assert report.states == 35

@@ -1,4 +1,8 @@
-"""Search up to symmetry in machine code, held against that in plain Python and the whole one."""
+"""Search up to symmetry in machine code, held against that in plain Python and the whole one.
+
+In `line(n)`, the interchangeable guests a, b and c each join a queue n times. A guest's variable
+counts its rounds. In `fencecore(frontends, segments, batches)`, the frontends are interchangeable.
+"""
 
 import random
 from dataclasses import replace
@@ -122,6 +126,8 @@ def test_three_interchangeable_processes_reduce_the_states_almost_sixfold() -> N
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
 def test_a_symmetry_that_fails_late_in_the_search_is_refused(options: Options, golden) -> None:
+    # Only the hasty guest may jump the queue, in its last round. The traceback shows which engine
+    # noticed.
     with golden.raises("check", ModelError) as caught:
         search(line(3, hasty="c"), options=options)
 
@@ -203,6 +209,8 @@ def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path, golden) -> 
 
 @pytest.mark.parametrize("kind", ["machine code", "Python"])
 def test_the_kernel_maps_each_row_to_its_canonical_representative(kind: str) -> None:
+    # Give the kernel a random member of each symmetry class, packed into two words. It writes the
+    # representatives to one buffer for each partition, from which they are unpacked again.
     begun = SymmetricSearch(line(), Limits())
     begun.run()
     layout = layout_for([len(values) for values in begun.tables.values], least_words=2)

@@ -1,4 +1,9 @@
-"""Stored verdicts: which changes make them stale, which do not, and what damage does."""
+"""Stored verdicts: which changes make them stale, which do not, and what damage does.
+
+Each number from 100 to 139 in `RULES` reaches the result of `rule` in another way. The second
+argument of `write_verdict` has the hashes of the functions that ran, and `read_verdict` returns the
+result only if it is given all of them.
+"""
 
 import ast
 import os
@@ -304,6 +309,7 @@ def test_a_memo_of_the_rules_is_empty_when_the_next_search_begins():
 
 
 def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
+    # `one` and `two` both call the changed `f`, so both keys must change. `rule` does not call it.
     text = "def rule(): pass\ndef f(): return {}\ndef one(): return f()\ndef two(): return f()"
     (old, before), (new, after) = (loaded(text.format(number)) for number in (0, 1))
     sys.modules[NAME] = old
@@ -458,6 +464,7 @@ def test_processes_that_write_one_file_at_once_never_read_a_wrong_report(monkeyp
 
 
 def test_the_files_that_were_used_last_are_kept(folder, monkeypatch):
+    # Reading "a" makes it the newest file. Pruning leaves half of `MOST_FILES`.
     monkeypatch.setattr(verdict_cache, "MOST_FILES", 4)
     for age, key in enumerate("abcde"):
         write_verdict(key, NONE, "holds")

@@ -80,6 +80,7 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_exported_calls_diverge_from_their_case_only_at_a_seeded_defect(path: Path) -> None:
+    # The calls are made on the correct reference. These three defects change what such a call does.
     case = load_case(path)
     is_of_the_machine = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
 
@@ -104,6 +105,7 @@ def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() ->
 
 def test_exported_keys_hash_to_the_same_ranges_as_in_the_model() -> None:
     """[PRD-3] A broker hashes keys, where a scope takes them by the number that they spell."""
+    # The reply begins with the placements, each of which begins with its range.
     exported = export_case(load_case(DATA / "findings" / "F11.toml"))
 
     (planned,) = [call for call in calls_of(exported) if call.get("call") == "produce_plan"]

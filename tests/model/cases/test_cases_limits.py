@@ -1,4 +1,8 @@
-"""Long cases, deep files, and what a run says about how it ends."""
+"""Long cases, deep files, and what a run says about how it ends.
+
+`told(*steps)` runs a case with one topic. `produce(value, key)`, `plan`, `consume` and `call` write
+one step in TOML each, and `rolled()` the three that find, fence and seal the active segment.
+"""
 
 import json
 import sys
@@ -53,6 +57,7 @@ def lines_run(steps):
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("kind", ROUNDS)
 def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
+    # The second 40 rounds may cost no more than the first 40.
     def work(rounds):
         return lines_run([step for n in range(rounds) for step in ROUNDS[kind](n)])
 

@@ -1,4 +1,8 @@
-"""Recordings as files: whole or cut off, in any spelling, and as their schema says."""
+"""Recordings as files: whole or cut off, in any spelling, and as their schema says.
+
+`lines_of(number)` loads a stored recording: a header, and then one line for each call.
+`written(folder, lines)` saves such lines, and returns the path.
+"""
 
 import json
 import re

@@ -1,4 +1,9 @@
-"""A known deviation explains what the broker does by its rule, in any recording, and no more."""
+"""A known deviation explains what the broker does by its rule, in any recording, and no more.
+
+A *deviation* is a listed way in which the real broker differs from the reference. Stored recordings
+are named by number, and call n is `lines[n + 1]`, after the header. `put(path, value)(line)`
+overwrites a nested value.
+"""
 
 import json
 from dataclasses import replace

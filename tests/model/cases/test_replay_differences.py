@@ -1,4 +1,9 @@
-"""Whatever a recording shows is compared: change it anywhere, and replay says where."""
+"""Whatever a recording shows is compared: change it anywhere, and replay says where.
+
+`changed(folder, recording, n, change)` saves a copy with call n altered, and `put(path, value)` is
+such a change. Calls count from 0 and follow a header, so call n is `lines[n + 1]`, which is line n
++ 2 of the file.
+"""
 
 import os
 import subprocess

@@ -1,4 +1,8 @@
-"""What happens around the broker in a recording: opening, snapshots, the store, a lost log."""
+"""What happens around the broker in a recording: opening, snapshots, the store, a lost log.
+
+`lines_of` loads a stored recording by its number. `lines[0]` is the header, and `lines[1]` the call
+`open`. A segment's id is written `[[topic, range], segment]`.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -44,6 +48,7 @@ def test_a_dropped_log_is_gone(tmp_path: Path) -> None:
 
 
 def test_a_log_that_should_be_gone_is_a_difference(tmp_path: Path) -> None:
+    # Without `store=[]`, the recording says that the store is unchanged.
     lines = appended(lines_of(NUMBER), "store_drop", {"segment": [["t", 0], 0]})
 
     [call] = replay_paths([written(tmp_path, lines)]).differences

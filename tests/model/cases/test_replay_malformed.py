@@ -1,4 +1,8 @@
-"""A malformed recording gets one error line, and the other files are still replayed."""
+"""A malformed recording gets one error line, and the other files are still replayed.
+
+`changed(folder, recording, n, change)` saves a stored recording with one line altered: call n,
+which is line n + 2 of the file, or the header for n = -1.
+"""
 
 import json
 import os
@@ -262,6 +266,7 @@ def test_a_pipe_is_not_waited_for(tmp_path: Path, golden) -> None:
 
 
 def test_unreadable_files_do_not_stop_the_replay_of_the_others(tmp_path: Path) -> None:
+    # The bad file has a header and three good calls before its line 5.
     bad = with_line(tmp_path, 5, b"?\n")
 
     result = replay_paths([bad, GOOD, tmp_path / "nowhere.jsonl"])

@@ -1,4 +1,7 @@
-"""The JSON in recordings survives decoding into the reference's values and encoding again."""
+"""The JSON in recordings survives decoding into the reference's values and encoding again.
+
+The argument "it" is the name that a decoder gives the value in an error message.
+"""
 
 import json
 from pathlib import Path

@@ -1,4 +1,8 @@
-"""What `check` says after an edit of the target: each outcome, in each format."""
+"""What `check` says after an edit of the target: each outcome, in each format.
+
+`check` compares the current rules with the recorded ones. `record_fences(text)` changes the record,
+so `text` is the code *before* the edit. `CHECK[:-1]` is the command with the proof.
+"""
 
 import json
 import os
@@ -221,6 +225,8 @@ def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, mon
     watcher = protocols.TARGET.watcher(rule_edit())
 
     def trials_on(workers):
+        # The first two fields of a trial are its seed and its turns: where it switches to other
+        # seeds.
         near = near_edit.NearEdit(watcher, 0)
         for _ in range(3):
             near.play_round(4, workers)

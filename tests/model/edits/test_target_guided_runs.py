@@ -1,4 +1,8 @@
-"""What the edit-guided runs of the target make of an edit: its numbers, messages and follow-ups."""
+"""What the edit-guided runs of the target make of an edit: its numbers, messages and follow-ups.
+
+A message is *novel* if only the edited rules send it. A *follow-up* continues a run from the step
+that a `Turn` names, and tries to make harm of it.
+"""
 
 import subprocess
 import sys
@@ -61,6 +65,8 @@ def test_the_numbers_of_an_edit_are_those_that_only_one_version_uses():
 
 
 def test_records_batches_and_counts_are_drawn_on_both_sides_of_a_number():
+    # The edit has the numbers 12 and 8192. 4097 is just over half of one, and 25 just over twice
+    # the other.
     sizes, plain = Sizes([12, 8192], small_layout()), Record(b"k", b"v")
     record_sizes, lengths = set(), set()
 
@@ -145,6 +151,7 @@ def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknow
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_no_follow_up_harms_the_reference(seed):
+    # The edit changes the text of the rule, but not its value.
     versions = Versions(edit_of(STORE, HIGH_WATER_MARK, "[segment.majority - 50 + 49]"), Roles())
     player = play_seed(seed).player
     steps = max(at for at, played in enumerate(player.played[:200], 1) if played.step)

@@ -40,6 +40,8 @@ WITHIN_A_STEP = {
 
 
 def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path):
+    # `found` names the branches that the runs missed. A listed pattern was reached if its function
+    # ran and it matches none of them. `record_seal` is a control that the measurement works.
     with missed_branches(tmp_path / "report.json") as found:
         assert Sample(frozenset(REPAIRS), range(20)).play().failing is None
 

@@ -1,4 +1,8 @@
-"""`check` holds each default scope to the record of how often each invariant is judged there."""
+"""`check` holds each default scope to the record of how often each invariant is judged there.
+
+The record, `counts.txt`, covers the *counted* scopes. For each invariant, it has the number of
+cases, and how many `met` its precondition. A check is *lost* if either falls to zero.
+"""
 
 import json
 from dataclasses import replace

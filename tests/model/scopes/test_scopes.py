@@ -1,4 +1,8 @@
-"""Each scope documents its bounds, says why it needs them, and reports whether they are hit."""
+"""Each scope documents its bounds, says why it needs them, and reports whether they are hit.
+
+`model.bounds` describes each bound in words, and `model.limits` detect where one blocks a step.
+`BEYOND` records searches with one bound raised, and `ended` says what such a search found.
+"""
 
 import re
 

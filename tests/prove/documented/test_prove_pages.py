@@ -1,4 +1,9 @@
-"""Reading: pages are exact for all offsets, lengths and budgets, and each defect is refuted."""
+"""Reading: pages are exact for all offsets, lengths and budgets, and each defect is refuted.
+
+A page is the reply to a consumer's read, and its *skips* report offsets that are gone. `ONE`,
+`TWO`, `HOLE` and `BETWEEN` fix the *shape* of the range, so that only a part of the proof runs: the
+number of segments, and whether each is sealed (0) or expired (1).
+"""
 
 import random
 from collections.abc import Mapping
@@ -84,6 +89,7 @@ REFUTED: Mapping[str, tuple[str, Mapping[str, int]]] = {
 
 def stage_for(defect: str) -> Obligation:
     """The obligation in which a defect shows."""
+    # The numbers are the most segments in the range. Only D57 needs a store whose read fails.
     rules = page_rules(defect)
     if defect == "D30":
         return unknown_end_obligation(rules)
@@ -130,6 +136,7 @@ def test_a_read_that_is_wrong_from_a_billion_on_is_refuted() -> None:
 
 
 def test_a_defect_of_pages_can_be_named_and_one_of_commits_cannot() -> None:
+    # `prove --defect` takes only the defects that the proof covers. D69 is about commits.
     assert all(map(is_covered, REFUTED))
     assert not is_covered("D69")
 
@@ -182,6 +189,7 @@ def page_with(*skips: tuple[int, int]) -> Passage:
 
 
 def test_each_missing_offset_must_be_in_exactly_one_skip() -> None:
+    # After the page come a source's index, one of its offsets, and whether that offset is gone.
     invariant = reading.a_skip_counts_each_offset_that_is_gone_once
 
     assert invariant(page_with((2, 3)), 0, Offset(4), True)
@@ -191,6 +199,7 @@ def test_each_missing_offset_must_be_in_exactly_one_skip() -> None:
 
 
 def test_a_page_in_order_goes_up_and_gives_nothing_twice() -> None:
+    # Each triple is a run of records: (source, first offset, count).
     invariant = reading.a_page_stands_in_order
 
     assert invariant([(0, 0, 3), (0, 3, 1), (1, 0, 2)])
@@ -209,6 +218,8 @@ def test_a_history_page_whose_cursor_does_not_advance_is_caught() -> None:
 
 
 def test_a_read_that_steps_over_a_record_is_caught() -> None:
+    # The arguments: the offset asked for, the end of the reply (None for eof), what the reply has
+    # at the stored record's offset, and that record.
     invariant = reading.a_read_steps_over_no_stored_record
     record = Record(None, b"v", offset=Offset(3))
     stored = Passed(0, record, is_stored=True, is_in_slice=True, is_known=True)

@@ -1,4 +1,9 @@
-"""Pages of any length, by induction: each iteration of the read loop keeps the invariants."""
+"""Pages of any length, by induction: each iteration of the read loop keeps the invariants.
+
+A *turn* is one iteration. A page reads its *sources* in order: the range's ancestors, and then the
+range itself. A `Change` gets the page before a turn (`walk`) and after it (`left`), and returns a
+wrong version of the latter.
+"""
 
 import random
 from collections.abc import Callable, Mapping
@@ -140,6 +145,8 @@ def test_a_defect_in_one_loop_iteration_is_refuted_with_a_replayable_counterexam
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """[RDG-14, RDG-22] With the page so far, the sources and the answer on plain integers."""
+    # `place` says which argument of the patched function is the page so far. `picks` fixes some of
+    # the proof's choices by index, so that only the case with the defect runs.
     change, place, invariant, picks = CHANGES[name]
     function = name.partition(" ")[0]
     own: Callable[..., Walk] = getattr(machine, function)
@@ -179,6 +186,7 @@ def test_a_page_that_goes_back_is_caught() -> None:
 
 
 def test_an_unknown_skip_in_the_source_of_the_cursor_is_caught() -> None:
+    # A skip of unknown length (None) covers the rest of source 0, so the cursor has to leave it.
     invariant = reading.a_skip_of_unknown_length_ends_its_source
     skip = Skip(CHILD, RANGE, Offset(4), None, Origin.CURSOR, SourceOf.ANCESTOR)
 

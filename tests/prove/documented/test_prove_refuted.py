@@ -1,4 +1,9 @@
-"""What is told of a refuted step: two states, a run to it, and the invariants that exclude it."""
+"""What is told of a refuted step: two states, a run to it, and the invariants that exclude it.
+
+A step is refuted from any state that satisfies the invariants, which need not be reachable. So
+`search_violating_runs(rules, invariants, segments, most_states)` looks for a real run too. In
+`ProofSetup(n)`, n is the most segments in a range.
+"""
 
 import json
 import re
@@ -360,6 +365,7 @@ def test_another_solver_gives_the_same_answers_to_what_is_exported(
     only: Callable[..., None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """[ROL-44, RFR-20] To every question of some proofs, in files that say what was answered."""
+    # A file's name ends with our solver's answer. `second` puts its question to the other solver.
     only("f1 recovers", "overlap", "f1/s0 is recorded")
 
     code, report = report_of(["--smtlib", str(tmp_path / "scripts")], capsys)

@@ -1,4 +1,10 @@
-"""Searches with unknown integers: one state stands for all batches and bytes."""
+"""Searches with unknown integers: one state stands for all batches and bytes.
+
+A symbolic state has a *shape*, its values written as sums of unknowns, and a *region*, the
+constraints on those unknowns. It is *covered* if the regions already seen with its shape include
+its own. `f1.1` is the first batch of the frontend f1, and `batches=((1,), (1,))` gives each of two
+frontends one batch.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -126,6 +132,7 @@ def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
 
 def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
     """The states of a symbolic search whose constraints allow `values`, with those filled in."""
+    # Row i holds the ids of a state's values, and `inside[i]` is the number of its region.
     chosen = symbolic_model(model)
     with symbolic_batches():
         run = SymbolicSearch(chosen.with_unknowns(), Regions(chosen.unknowns.domain()), Limits())
@@ -153,6 +160,7 @@ def test_symbolic_and_concrete_searches_reach_the_same_states(
     bounds: ScopeSettings, numbers: tuple[int, ...]
 ) -> None:
     """For any integers the two searches come to the very same states, none more and none less."""
+    # `numbers` has the records and the bytes of each batch, and last the size of a full segment.
     model = build_model("alike", bounds)
     names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
@@ -196,6 +204,7 @@ def test_symbolic_and_concrete_searches_agree_with_restarts_and_replicas(
 
 def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
     """[HEA-18] No scope does, as segments end where batches do; what did would be no answer."""
+    # The log has one batch of 5 records and 500 bytes, so offset 3 lies inside it.
     with symbolic_batches():
         log = store.append_past_latch(Log(Offset(0)), counted_records("f1.1", 5, 500))
 
@@ -208,6 +217,7 @@ def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
 @pytest.mark.slow
 def test_a_covered_state_is_dropped_and_counted() -> None:
     """Two batches of one frontend differ in whether the first has filled the segment."""
+    # More states than shapes means that some shape was kept with several regions.
     result = search_all_integers(
         build_model("covered", ScopeSettings(batches=((1, 1), ()), segments=2))
     )
@@ -269,6 +279,7 @@ def test_an_error_on_a_feasible_path_is_raised() -> None:
 
 
 def test_symbolic_sums_with_the_same_terms_are_equal() -> None:
+    # Under `SPELLING`, sums are compared as they are written. Without it, they have no hash.
     one, same, other = unknown("n") + 1, 1 + unknown("n"), unknown("m") + 1
 
     with deciding(SPELLING):
@@ -310,6 +321,7 @@ def test_a_region_is_covered_by_one_or_by_several_together() -> None:
 
 
 def test_the_smallest_values_of_a_region_minimise_their_sum() -> None:
+    # The domain is n >= 7 and m >= 3, and the region adds m + n >= 100.
     least = (at_most(6).negated, at_most(2, "m").negated)
     regions = Regions(least)
 
@@ -354,6 +366,7 @@ def test_each_finding_that_a_search_tolerates_is_recognised_on_symbolic_integers
 @pytest.mark.slow
 def test_the_size_of_a_search_is_the_same_each_time() -> None:
     """[RNG-2] No shape of the race has more than one region: nothing there depends on sizes."""
+    # With one region for each shape, the counts equal the recorded ones of the concrete search.
     scope = scope_named("race")
     assert scope is not None
     assert scope.size is not None

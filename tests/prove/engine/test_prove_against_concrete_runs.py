@@ -1,4 +1,9 @@
-"""Each function of the frontend gives the same results on symbolic and concrete integers."""
+"""Each function of the frontend gives the same results on symbolic and concrete integers.
+
+A *scene* calls one function on drawn arguments. `explored` returns its symbolic paths by *shape*:
+the choices that are not integers. `difference` (on random integers) and `mismatch` (on given ones)
+run it concretely, and return how that disagrees with the paths, or None.
+"""
 
 import json
 import random
@@ -39,6 +44,8 @@ def boundaries() -> dict[str, list[ReplayedDraw]]:
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.name)
 def test_the_symbolic_paths_of_a_function_cover_all_integers_without_overlap(scene: Scene) -> None:
+    # The checks on `largest` are controls: a dropped path must leave a gap, and a repeated one an
+    # overlap. The last assertion says that the stored cases take every path.
     found = explored(scene)
     source = random.Random(scene.name)
     largest = max(found.values(), key=len)

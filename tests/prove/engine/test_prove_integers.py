@@ -1,4 +1,8 @@
-"""Symbolic integers: arithmetic, branching on comparisons, and unsupported operations."""
+"""Symbolic integers: arithmetic, branching on comparisons, and unsupported operations.
+
+`explorer.integer(name, at_least)` makes an unknown. `explorer.paths(run)` calls `run` once for each
+feasible way through its comparisons. A path's *witness* has integers that take it.
+"""
 
 import random
 
@@ -110,6 +114,7 @@ def test_shifts_and_the_absolute_value_are_exact() -> None:
 
 
 def test_sorting_works_by_comparisons() -> None:
+    # Three unknowns have six orders.
     explorer = Explorer()
 
     found = list(explorer.paths(lambda: sorted(explorer.integer(name) for name in "abc")))
@@ -156,6 +161,8 @@ def test_listed_values_that_an_assumption_rules_out_are_refused() -> None:
 
 
 def test_gaps_and_overlaps_between_path_conditions_are_detected() -> None:
+    # `outside` finds values that meet no condition, and `shared` the indexes of two that overlap.
+    # The empty tuple assumes nothing about the inputs.
     explorer = Explorer()
     low, high = explorer.paths(lambda: explorer.integer("n") < 3)
 
@@ -166,6 +173,7 @@ def test_gaps_and_overlaps_between_path_conditions_are_detected() -> None:
 
 
 def test_a_solver_that_gives_up_decides_nothing() -> None:
+    # Four subset sums over 40 unknowns are too hard for one millisecond.
     explorer = Explorer(Solver(timeout=0.001))
 
     def run() -> bool:
@@ -260,6 +268,7 @@ def test_an_unknown_number_of_replicas_is_refused() -> None:
 
 
 def test_the_store_treats_a_run_of_three_records_like_three_single_records() -> None:
+    # `run_of` makes one value that stands for three records. `fence` returns (log, end, bytes).
     three = tuple(record_of("f1", 1, number) for number in (1, 2, 3))
     size = store.byte_size(Log(Offset(0), three))
 
@@ -283,6 +292,7 @@ def test_the_symbolic_len_is_removed_when_its_context_ends() -> None:
 
 
 def test_transitions_are_not_cached_across_symbolic_paths():
+    # The model is a dummy. Only the identity of the result matters, which shows a cache hit.
     step, parts = Step("idle", "idle", (), (), list), {}
     source = for_search.ModelView([step], {}, lambda *_: None, lambda _: frozenset(), list)
     given = source, step, parts, parts

@@ -1,4 +1,9 @@
-"""The proof that no acknowledged record is lost: it holds, it can fail, and it says what it is."""
+"""The proof that no acknowledged record is lost: it holds, it can fail, and it says what it is.
+
+`prove_step(step, rules, segments)` proves that one step keeps the invariants. Within
+`seeded(defect)`, a function of the reference has the text `new` in place of `old`. `SHAPE` is the
+claim that a step leads to a state which the proof covers.
+"""
 
 import json
 import random
@@ -226,6 +231,7 @@ def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
     ],
 )
 def test_the_upper_layer_is_refuted_with_a_weaker_step(monkeypatch, name, change, step, broken):
+    # The upper layer proves the theorem on an abstract log. Each case breaks one of its conditions.
     monkeypatch.setattr(abstract_log, name, change)
 
     invariants = prove_step(f"{step} in the abstract log", REPAIRED, 1)["laws"]
@@ -308,6 +314,7 @@ def test_without_a_needed_repair_the_proof_fails_at_its_bug(repair):
 
 def test_a_head_that_follows_its_sealed_segment_is_refuted():
     """[REP-14] The new primary need not be fenced."""
+    # The defect acts only on numbers from `large` on, so -1 makes it act always.
     with seeded(BY_FUNCTION["repairs.heal_to_the_listed_replicas"], large=-1):
         assert refuted_in("an empty plan is sent") == {"a_head_is_as_it_was_opened"}
 
@@ -370,6 +377,7 @@ def test_invalid_arguments_of_the_durability_proof_are_a_usage_error(arguments, 
 @pytest.mark.slow
 def test_the_invariant_holds_in_the_states_of_the_open_search():
     """With two acts. `python -m bench.detection.durability reached` searches the whole scopes."""
+    # Each result is (number of states, the invariant's parts that were checked, those that broke).
     found = [
         judge_search(f"open-{each}-repaired", acts=2) for each in ("healing", "orders", "apart")
     ]
@@ -391,6 +399,7 @@ def test_the_invariant_holds_in_the_states_of_the_open_search():
 
 
 def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fences():
+    # Item 2 of the result names the parts of the invariant that broke.
     name = "open-healing-repaired:without=keep-latch"
 
     assert "a_sealed_segment_commits_nothing_above_its_edge" in judge_search(name, acts=1)[2]
@@ -422,6 +431,7 @@ def test_a_run_length_encoded_log_behaves_like_a_plain_log(seed):
     source = random.Random(seed)
 
     def spelled(log):
+        # Expand each run into one (serial number, offset) for each of its records.
         runs = runs_of(log.records)
         return [(r.serial + n, first_offset(r) + n) for r in runs for n in range(r.count)]
 

@@ -1,4 +1,8 @@
-"""The proofs in a copy of the checkout whose rules are edited."""
+"""The proofs in a copy of the checkout whose rules are edited.
+
+`copy.with_first_line(file, function, line)` returns the file's text with a new first line in that
+function. A *pinned* patch is applied to the rules for which it was written.
+"""
 
 import json
 import os

@@ -1,4 +1,8 @@
-"""Where the proof of the target is undecided, runs with large sizes look for a counterexample."""
+"""Where the proof of the target is undecided, runs with large sizes look for a counterexample.
+
+The runs take their sizes from the constants in the code. `EDITS` maps the size that the report must
+name to an edit that plants such a limit: (module, old text, new text).
+"""
 
 import json
 
@@ -45,6 +49,7 @@ EDITS = {
 
 @pytest.mark.parametrize("dimension", DIMENSIONS, ids=lambda each: each.play.__name__)
 def test_the_reference_stores_and_serves_in_each_kind_of_run_without_a_violation(dimension):
+    # The run has no deadline, and 7 is the size to try in this dimension.
     played = Run(Roles(), float("inf"))
     dimension.play(played, 7)
 

@@ -17,6 +17,8 @@ from testbed.defects.target_edits import edited
     [("kept[:100]", 100), ("kept[: len(kept) % 9]", 9), ("kept[-1000:]", -1000)],
 )
 def test_a_large_constant_that_no_unknown_was_compared_with_is_reported(kept, number):
+    # The argument has the numbers with which the proof has compared an unknown. A comparison with a
+    # neighbour of the constant counts as a test of it.
     assert untested_constants({SMALL_TAIL_BYTES}) == []
     with edited("topics", "last.seal.end, kept,", f"last.seal.end, {kept},"):
         (said,) = untested_constants({SMALL_TAIL_BYTES})

@@ -56,6 +56,7 @@ def test_the_report_names_the_function_of_a_branch_that_it_does_not_show(report_
 def test_an_untaken_branch_of_a_pinned_patch_cannot_hide_behind_others(
     report_without, functions, expected
 ):
+    # `verdict_of` ignores untaken branches outside the patch. Exit code 3 means undecided.
     done = CompletedProcess([], 3, report_without(*functions), "")
 
     assert verdict_of(done, PATCH)[0] == expected

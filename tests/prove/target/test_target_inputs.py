@@ -1,4 +1,9 @@
-"""The inputs of the target's proof come from the types, and what it cannot try is not proved."""
+"""The inputs of the target's proof come from the types, and what it cannot try is not proved.
+
+To *narrow* a field is to give it hand-written values in place of all values of its type.
+`Sampler(n)` tries about n random paths with wider bounds. `edited(module, old, new)` replaces text
+in a role, and `look_for_harm(defect, most_runs, workers)` plays real runs.
+"""
 
 import ast
 from dataclasses import dataclass
@@ -116,6 +121,8 @@ def test_a_statement_that_could_tell_small_inputs_from_large_ones_is_found(state
 
 
 def test_a_bound_counts_for_its_whole_function_but_not_for_the_other_cases_of_a_match():
+    # `parts` returns the code that a maintainer must accept again after an edit. The slice ties
+    # case 1 to the first line, but not to case 2. A `len` in the first line affects both cases.
     def parts(first, other):
         source = f"def f(x):\n {first}\n match x:\n  case 1: return x[1:]\n  case 2: {other}"
         return [ast.dump(part) for part, _, _ in bounded_parts(ast.parse(source).body[0])]
@@ -157,6 +164,8 @@ def test_a_copy_of_a_refusal_does_not_take_the_place_of_the_imported_one():
 
 
 def test_the_names_and_keys_of_the_proof_fall_where_it_says():
+    # The proof has precomputed hashes for its sample names and keys. Compare them with the real
+    # ones.
     settings = values.Settings((values.Disk("b1", 0),), 1, tokens=Map(names.TOKENS))
     owners = [owner_of(settings, {*names.TOKENS}, name) for name in (names.NAME, names.OTHER)]
 
@@ -208,6 +217,8 @@ def test_an_output_outside_the_modelled_inputs_leaves_the_induction_undecided():
     ],
 )
 def test_the_roles_have_no_say_in_what_was_requested(edit, obligation, condition):
+    # Each edit changes a role's idea of what may be deleted. A proof that took this idea from the
+    # roles would still hold.
     with edited(*edit):
         result = prove_obligation(obligation)
 
@@ -257,6 +268,7 @@ def test_a_failure_that_a_run_reaches_comes_with_that_run():
 
 
 def test_a_run_refutes_an_undecided_proof_only_if_it_harms_records():
+    # The defect T05 loses a record, while T92 only stalls.
     (loss,) = reaching.look_for_harm("T05", 1, 1).as_results()
     (stall,) = reaching.look_for_harm("T92", 1, 1).as_results()
 

@@ -1,4 +1,9 @@
-"""The proof of the target protocol: it holds, it is complete, and it fails where it should."""
+"""The proof of the target protocol: it holds, it is complete, and it fails where it should.
+
+An *obligation* is a lemma or one step of a role, such as "a store gets Fence". A message's
+*guarantee* is what its sender must prove and its receiver may assume. `seeded` plants a named
+defect, with `is_large` only for large numbers.
+"""
 
 import json
 import re
@@ -57,6 +62,7 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
 @pytest.mark.slow
 @pytest.mark.parametrize("name", obligations())
 def test_each_obligation_holds_with_five_replicas(name):
+    # The time limit is 7,200 seconds.
     # In this process, pytest makes a role's failed `assert` print its unknowns, which costs paths.
     with get_context("spawn").Pool(1) as pool:
         result = pool.apply(prove_obligation, (name, Bounds(replicas=5), 7_200))
@@ -67,6 +73,7 @@ def test_each_obligation_holds_with_five_replicas(name):
 @pytest.mark.slow
 @pytest.mark.long
 def test_two_jobs_with_any_operations_can_share_a_closing(monkeypatch):
+    # The usual proof fixes the operation in this case. None lifts that restriction.
     name = "a frontend gets Fenced"
     monkeypatch.setitem(CASES, name, (SHARED_CLOSING._replace(operation=None),))
 
@@ -182,6 +189,8 @@ def test_the_theorem_is_false_without_its_premise_on_lost_copies(monkeypatch):
 
 def _without_the_premise(scene):
     """An obligation that claims durability without assuming that a majority of copies survives."""
+    # `conclude` sets up the theorem's state. Replace its claims by one in which any set of copies
+    # counts as a majority.
     with pytest.MonkeyPatch.context() as patch:
         lemmas.conclude(scene)
         scene.claims.clear()

@@ -1,4 +1,14 @@
-"""The guards and decisions of a coordinator, one step at a time."""
+"""The guards and decisions of a coordinator, one step at a time.
+
+`informed(view, reports)` is a coordinator with this metadata and each disk's `report(end)` on the
+segment `S0`, or None for no copy. `acts(node, *suspects)` fires its timer, and returns what it
+sends apart from polls. `HEAD` is `S0` while active, from offset 10 on the disks `B1` (the primary)
+to `B3`. `sealed(end)` is the same segment sealed, and in `WHOLE` all three copies reach offset 12.
+
+The messages with numbers are `Fenced(segment, disk, end, bytes)`, `SendTail(segment, start, to)`,
+`MoveReplica(segment, moves_so_far, old, new)` and `Remove(segment, moves)`, with None for an
+expiry. A report's `move` is the latest move for which healing has made or confirmed that copy.
+"""
 
 import pytest
 
@@ -87,6 +97,7 @@ def test_a_tick_forgets_the_reports_and_the_closings_of_the_last():
 
 def test_a_healthy_head_stays_open():
     """[TGT-47]"""
+    # The head is 900 ms old and has `SIZE` bytes, so it is just below both limits.
     reports = {B1: report(11, OPEN), B2: None, B4: None}
     node = informed(topic(HEAD), reports, segment_max_bytes=SIZE + 1, segment_max_age_ms=901)
 
@@ -259,6 +270,8 @@ SECOND = sealed(13, after(FIRST), at=200)
 )
 def test_the_oldest_sealed_segments_over_a_limit_expire(limits, last):
     """[TGT-50]"""
+    # At the tick, `FIRST` (two records) was sealed 900 ms ago, and `SECOND` (one record) 800 ms
+    # ago.
     view = topic(FIRST, SECOND, after(SECOND), commands=[BindTopicPolicy("t", "short")])
     node = informed(view, policies=Map(short=Policy(retention=limits)))
 

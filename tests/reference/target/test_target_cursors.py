@@ -1,4 +1,10 @@
-"""Brief views, cursors beyond the end, and the last page of a range, one step at a time."""
+"""Brief views, cursors beyond the end, and the last page of a range, one step at a time.
+
+`working_on(operation, view)` is a frontend with the request `P`, and `told(result)` its reply to
+the client. `listing(view)` is a vnode. The segment `HEAD` begins at offset 10, and `sealed(end)`
+seals it at that *edge*. In `Cursor(source, offset)`, the sources are the range's ancestors and then
+the range itself.
+"""
 
 import pytest
 
@@ -77,6 +83,7 @@ def reading_and_committing(cursor):
 )
 def test_a_brief_view_has_the_wanted_segment_and_tells_omitted_from_expired(message, shown):
     """[TGT-57]"""
+    # A brief view always has the first and the last segment of a range.
     view = answer(listing(topic(*ROW)), message).topic
 
     assert [each.id.seq for each in view.logs[ROOT].segments] == shown

@@ -1,4 +1,13 @@
-"""The guards and decisions of a frontend, one step at a time."""
+"""The guards and decisions of a frontend, one step at a time.
+
+`working_on(operation, view)` is a frontend with a *job* for the request `P`. `gets` and `on` return
+what it sends, and `told(result)` is its reply to the client. A *view* is the metadata that
+`topic(*segments)` builds. `HEAD` is the active segment `S0`, from offset 10 with the primary b1,
+and `sealed(end)` is the same segment sealed. `consume(offset)` asks for five records.
+
+A store answers `Stored(request, segment, offset)`, `Absent` if it certainly lacks the batch, or
+`Closed` if that is left open. A fence gets `Fenced(segment, disk, end, bytes)`.
+"""
 
 import pytest
 
@@ -305,6 +314,7 @@ def test_the_ends_of_one_head_do_not_count_for_the_next():
 )
 def test_a_consume_skips_what_has_expired(cursor, first, origin):
     """[TGT-40]"""
+    # The log starts at offset 10, and has no segment left.
     node = working_on(Consume(ROOT, cursor, 5))
 
     sends = node.gets(View(P, with_log(topic(), Log(10, (), 1))))
@@ -404,6 +414,7 @@ def test_an_empty_read_of_a_head_means_caught_up():
 
 def test_a_command_is_sent_for_each_version_that_has_no_retired_head():
     """[TGT-43]"""
+    # The last field of `Operate` is the topic's version, which the split raises to 2.
     (split,) = SPLIT
     node = working_on(split)
 

@@ -1,4 +1,9 @@
-"""How a frontend finds out whether healing has finished, one step at a time."""
+"""How a frontend finds out whether healing has finished, one step at a time.
+
+The frontend sends `Audit` to the vnodes for their segments, and then `ListCopies` to the brokers.
+`P` is the operator's request. The segment `S0` begins at offset 10, and is active (`HEAD`) or
+`sealed(end)`. `report(end)` describes a copy of it, by default up to offset 12, as all in `WHOLE`.
+"""
 
 import pytest
 

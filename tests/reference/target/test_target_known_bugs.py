@@ -1,6 +1,10 @@
 """The situation of each known bug of the documented protocol, played on the target protocol.
 
 The stage judges every step. After each situation, the test demands liveness too.
+
+`begin` starts a request, while `ask` and `produce` also wait for its result, such as
+`Placement(range, first, last)`. `hold` delays messages until `release()`. `brokers()` lists a
+segment's replicas, the primary first, and `values()` is what a new consumer reads.
 """
 
 import pytest

@@ -1,4 +1,10 @@
-"""Brokers that join, retire or stay away, one step of a vnode or coordinator at a time."""
+"""Brokers that join, retire or stay away, one step of a vnode or coordinator at a time.
+
+The cluster begins with b1 to b3. `listing(view)` is a vnode, and `opened(node, *suspects)` has it
+open a segment. `informed(view, reports)` is a coordinator, and `acts(node, *suspects)` is what it
+orders at a tick. `report(move=1)` is a complete copy that is ready for the segment's first move,
+`MoveReplica(segment, 0, old, new)`.
+"""
 
 import pytest
 

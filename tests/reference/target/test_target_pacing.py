@@ -44,6 +44,7 @@ def test_copies_that_do_not_arrive_make_room_for_the_others():
 
 def test_the_window_grows_with_what_arrives():
     """[TGT-65]"""
+    # The window is 2 * (1 + new arrivals), and 0, 2 and then 6 copies arrive.
     backlog = Backlog(30, healing_window=2)
 
     assert [len(backlog.tick(arrived)) for arrived in (0, 2, 8)] == [2, 6, 14]

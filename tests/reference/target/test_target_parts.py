@@ -1,4 +1,9 @@
-"""How a frontend divides a batch with many keys, one step at a time."""
+"""How a frontend divides a batch with many keys, one step at a time.
+
+`working_on(batch, view)` is a frontend with the request `P`, and `told(result)` is its reply. The
+keys of `OF_LEFT` and `OF_RIGHT` lie in the ranges 1 and 2, the halves of `ROOT`. The part for range
+n is sent as the client `p#n`, and a `Part` names its records by their indexes in the batch.
+"""
 
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import (

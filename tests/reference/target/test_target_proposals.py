@@ -1,4 +1,9 @@
-"""How a vnode proposes a head, opens it or drops it, one step at a time."""
+"""How a vnode proposes a head, opens it or drops it, one step at a time.
+
+A *head* is an active segment. The vnode sends `Probe(disk, proposal_number)` to its disks, and
+opens it once a majority has answered `Present`. `listing(topic())` is a vnode with an empty topic,
+and `open_segment()` is the request `P` for a head. `AGAIN` tells the frontend to ask anew.
+"""
 
 import pytest
 
@@ -131,6 +136,7 @@ def test_a_proposal_with_a_retired_broker_is_dropped_without_a_tick():
 )
 def test_only_a_younger_request_yields_and_only_to_an_overdue_one(ticks, yields):
     """[TGT-67]"""
+    # A request is overdue after two ticks. One that must yield lets the others append first.
     node = listing(topic())
     for request, waited in zip((P, Q), ticks, strict=True):
         node.gets(OpenSegment(request, "t", None, frozenset(), waited))

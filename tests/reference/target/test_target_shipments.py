@@ -1,4 +1,9 @@
-"""How a store sends a large tail, reminds of it and sends it again, one step at a time."""
+"""How a store sends a large tail, reminds of it and sends it again, one step at a time.
+
+A *tail* is the records that another copy lacks, and it is large above 256 bytes.
+`SendTail(segment, start, to)` asks for one, and `Tail(segment, records, asker)` carries it. The
+segment begins at offset 10, and `gets` delivers a message from f1 unless it names a sender.
+"""
 
 import pytest
 

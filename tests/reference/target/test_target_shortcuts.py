@@ -1,6 +1,10 @@
 """Runs in which the repaired protocol does harm once the shortcuts of its model are gone.
 
 The target protocol survives each. The stage judges every step, and `serve` demands liveness.
+
+`brokers()` lists a segment's replicas with the primary first, `coordinate()` lets failover and
+healing run, and `values()` is what a new consumer reads. A `Placement` has a batch's range and its
+first and last offset.
 """
 
 import pytest

@@ -1,4 +1,13 @@
-"""The guards and decisions of a store, one step at a time."""
+"""The guards and decisions of a store, one step at a time.
+
+`HEAD` is the active segment `S0`. It begins at offset 10 on the disks `B1` (the primary), `B2` and
+`B3`, and `sealed(end)` seals it. `Disk("b1", 1)` is a replacement for `B1`. `P`, `Q` and `R` are
+requests, and `span(P, Q)` has one record of `SIZE` bytes from each. `gets` returns what is sent.
+
+The messages with numbers are `Holds(segment, follower, end)`, `Stored(request, segment, offset)`,
+`Fenced(segment, disk, end, bytes)`, `Read(request, segment, start, max_records)`,
+`SendTail(segment, start, to)`, and `Remove(segment, moves)`, with None for an expired segment.
+"""
 
 import pytest
 

@@ -5,6 +5,8 @@ from tests.support.target.target_stage import Stage, kind
 
 
 def test_late_inventories_of_lost_disks_remove_no_copy_from_the_disks_that_replaced_them():
+    # The coordinator c2 gets the old disks' inventories only after c1 has healed all three new
+    # ones. Their copies then look unlisted, but removing them would delete the record everywhere.
     stage = Stage()
     stage.produce("a")
     stage.roll()

@@ -1,4 +1,13 @@
-"""The guards and decisions of a vnode, one step at a time."""
+"""The guards and decisions of a vnode, one step at a time.
+
+A *vnode* is a shard of the control plane. `listing(topic(*segments))` is one with the topic t,
+`listed(node)` is its metadata now, and `answer` returns its only reply. `HEAD` is the active
+segment `S0` from offset 10, and `sealed(end)` seals it. In the ring `BOTH`, v2 owns every topic.
+
+`P`, `Q` and `R` are requests, for which a coordinator sends None. The values with numbers are
+`Operate(request, command, topic_version)`, `RecordSeal(request, segment, end, bytes)`,
+`MoveReplica(segment, moves_so_far, old, new)` and `Log(start, segments, next_number)`.
+"""
 
 import pytest
 

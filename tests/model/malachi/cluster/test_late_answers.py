@@ -1,4 +1,9 @@
-"""Which records a frontend must serve if an answer arrives after its recovery got no reply."""
+"""Which records a frontend must serve if an answer arrives after its recovery got no reply.
+
+In a *recovery*, a frontend asks the primary where a range ends. `Script(first, together, last)`
+interleaves the lists of acts in `together`, here with no further faults (0). A function given to
+`with_changes` gets the original rule as its first argument.
+"""
 
 import pytest
 
@@ -24,6 +29,7 @@ def broken(rules, *first, together=()):
 
 def due_after(*acts):
     """Run the actions, and return the values that frontend f2 is then required to serve."""
+    # The script is sequential, so follow the first enabled outcome until none is left.
     model = scripted_model("", Script(acts, (), ()), 0, RAFT)
     variables = dict(model.initial)
     while ways := [way for step in model.steps for way in step.rule(*variables.values())]:

@@ -1,4 +1,9 @@
-"""The open search, and the search that is made for the cluster."""
+"""The open search, and the search that is made for the cluster.
+
+An *open* search follows no fixed script: from a prepared start, it tries any `acts` actions in any
+order. `model_with(scope, changed_rules, findings=...)` excuses the violations of the named bugs,
+and a report's `but_for` lists those that occurred.
+"""
 
 import json
 import re
@@ -107,6 +112,7 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
 
 
 def test_the_default_check_judges_harm_from_six_starts_and_the_deep_one_with_repairs_too():
+    # Each scope has one fault and three acts, or two acts if each message is a step of its own.
     documented = [each for each in OPEN if not parse_name(each).repairs]
 
     assert len({*documented} & {*SEARCHED}) >= 6
@@ -133,6 +139,8 @@ def test_every_kind_of_act_is_in_some_default_scope():
 
 def orders_in(name):
     """The orders in which mechanisms begin in runs of a scope, and the pairs that overlap."""
+    # `begun` lists the mechanisms in the order of their start. `state[0].variables[0]` has the
+    # messages under way, so a second mechanism that begins while there are any overlaps the first.
     space = scope_named(name).build().steps[0].rule.space
     seen, overlaps = {(space.first, ())}, set()
     left = [*seen]

@@ -24,6 +24,7 @@ def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
 
 
 def test_a_defect_behind_a_bug_shows_in_the_count_of_that_bug():
+    # The known bug excuses this defect's violations, so they show only as a higher count.
     changes = {"replay_journal": replay_keeps_only_the_last_commit_of_a_group}
 
     report = search(

@@ -1,4 +1,9 @@
-"""The repaired protocol: each repair does what its rule says, and none can be left out."""
+"""The repaired protocol: each repair does what its rule says, and none can be left out.
+
+In the scripts, f1 is a frontend, b1 a broker, `r0.s0` a segment of the range r0, and p0 a record. A
+*head* is an active segment, and an *edge* the end of a sealed one. `Played.last` is the result of
+the last step, and `history.holes` names the known bugs that a run has triggered.
+"""
 
 import re
 from dataclasses import replace
@@ -189,6 +194,7 @@ def test_a_reply_updates_the_view_of_its_own_topic_only():
 
 def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
     """[REP-2]"""
+    # The audit writes x0 and x_ itself, and then reads everything.
     overtaken = Played(
         together=(("f1 refreshes",), ("f1 produces a0 at once",)), last=("the audit",)
     )
@@ -369,6 +375,7 @@ def test_a_late_move_of_a_head_is_refused_after_its_seal():
 )
 def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, moves, is_taken):
     """[REP-15]"""
+    # The command moves the segment to b2, if it is still on b1 and its count of moves is `moves`.
     view = Played("f1 produces p0", *["f1 rolls"][:is_sealed]).variables["control"]
     (segment,) = merged(view).segments
     command = ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
@@ -382,6 +389,7 @@ def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, mov
 )
 def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, seals, moves):
     """[REP-15]"""
+    # The lambda stands in for the original rule, and returns the commands that it would send.
     front = Played("f1 produces p0", *acts).variables["f1"]
     (segment,) = merged(front.view).segments
     plan = *[SealSegment(segment, 1, 52, 0)][:seals], SetSegmentReplicas(segment, ("b2",))
@@ -410,6 +418,7 @@ def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segmen
 
 def test_a_head_with_a_fenced_follower_is_sealed():
     """[REP-16]"""
+    # `[0][3]` is the first segment's length, which is None until it is sealed.
     broken_off = "f1 fails over from b1, but the fence does not reach b3"
 
     assert Played(*WRITTEN, "f1 looks for orphaned fences", **THREE).listed()[0][3] is None
@@ -419,6 +428,7 @@ def test_a_head_with_a_fenced_follower_is_sealed():
 @pytest.mark.parametrize("dead", ["b1", "b2"])
 def test_one_of_two_replicas_is_enough_for_a_failover_and_one_of_three_is_not(dead):
     """[REP-17]"""
+    # Only a segment that the failover has sealed has a length (item 3).
     pair = Played(*WRITTEN, f"{dead} stops", "f1 fails over", brokers=2, replicas=2)
     triple = Played(*WRITTEN, f"{dead} stops", "b3 stops", "f1 fails over", **THREE)
 

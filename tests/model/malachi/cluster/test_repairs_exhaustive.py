@@ -1,4 +1,8 @@
-"""The small pure rules of the repairs, against a brute-force reading of their spec rules."""
+"""The small pure rules of the repairs, against a brute-force reading of their spec rules.
+
+A *head* is an active segment, and its first replica is the primary. A `Latch(end, bytes)` is the
+fence on a copy, and `FenceAnswer(broker, end, bytes)` reports it.
+"""
 
 from itertools import combinations, permutations, product
 
@@ -52,6 +56,8 @@ def listing(replicas):
 @each_size
 def test_a_recovery_ends_where_a_majority_holds_whatever_the_silent_replicas_have(replicas):
     """[REP-6] A silent replica has anything from no record to all that its primary has."""
+    # `held` maps the replicas' true ends to the highest end that a majority has. In `heard`, None
+    # is a silent replica. The end is known only if all possible true ends give the same one.
     head, every = segment(replicas=replicas), majorities(replicas)
     held = {
         ends: max(min(ends[replicas.index(one)] for one in each) for each in every)
@@ -132,6 +138,7 @@ def test_a_failover_seals_at_the_highest_end_and_keeps_all_that_a_majority_holds
 @each_size
 def test_only_a_fenced_copy_at_a_follower_closes_a_head(replicas):
     """[REP-16]"""
+    # `copies[1:-1]` leaves out the primary and the spare broker.
     brokers, closed = (*replicas, "spare"), Log(START, (), Latch(START, 0))
     for copies in product((None, Log(START), closed), repeat=len(brokers)):
         held = Map(pair for pair in zip(brokers, copies, strict=True) if pair[1])
@@ -141,6 +148,8 @@ def test_only_a_fenced_copy_at_a_follower_closes_a_head(replicas):
 
 def test_the_horizon_passes_each_offset_that_is_below_an_edge_or_is_marked_and_counted():
     """[REP-6]"""
+    # Reads stop at the horizon. `edge` is where the sealed records end, `mark` is what the frontend
+    # knows a majority to have, and `counter` is its next offset.
     numbers = (None, 0, 1, 2, 3, 4, 5)
     for lengths in ((), *product((0, 1, 2), (None, 0, 2)), (None,), (0,), (2,)):
         listed, edge = {SegmentId(OTHER, 0): segment(9, range_id=OTHER)}, 0

@@ -1,4 +1,8 @@
-"""Each repair has its own invariants, which catch a faulty version of it in a short script."""
+"""Each repair has its own invariants, which catch a faulty version of it in a short script.
+
+A defect wraps a rule: it gets the repaired rule first, and then that rule's arguments. A *monitor*
+checks one invariant whenever the repairs that it names are in force.
+"""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -78,6 +82,7 @@ def one_too_high(adopt, front, range_id, *given):
 
 def one_eof_outvotes_the_errors(_repaired, front, *given):
     """Ask all replicas, and take one `eof` among errors for the end."""
+    # The last argument of `read_consume` is the function that reads from a store.
 
     def in_turn(_broker, *asked):
         replies = [given[-1](each, *asked) for each in front.options.brokers]
@@ -370,6 +375,7 @@ def searched(slip):
 
 @pytest.mark.parametrize("slip", SLIPS.values(), ids=list(SLIPS))
 def test_the_invariant_of_a_repair_holds_for_it_and_fails_for_a_faulty_version(slip):
+    # `right` has no mistake. `met` counts the cases in which the invariant's precondition held.
     right = searched(Slip(slip.invariant, slip.script))
 
     assert searched(slip).trace.law.name == slip.invariant.__name__

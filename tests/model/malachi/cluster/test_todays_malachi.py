@@ -1,4 +1,8 @@
-"""Today's callers as a setting of the cluster, and what `findings` says of each bug with them."""
+"""Today's callers as a setting of the cluster, and what `findings` says of each bug with them.
+
+The *callers* are the servers around the frontend's rules, either as documented or as in Malachi's
+current source. `shortest_run(scope)` returns a run that harms a client, or None.
+"""
 
 import json
 from dataclasses import replace
@@ -28,6 +32,7 @@ each_scripted = pytest.mark.parametrize("status", SCRIPTED, ids=lambda each: eac
 
 def told(*acts, callers="today", **settings):
     """Return what the trace says of each act, when they happen one after the other."""
+    # No faults are allowed (0). Item 1 of a move is the next state.
     script = Script(first=acts, last=(), callers=callers, **settings)
     space = ScriptSpace(
         script,

@@ -1,4 +1,9 @@
-"""The assumptions about the environment, and which invariant fails without each."""
+"""The assumptions about the environment, and which invariant fails without each.
+
+The *ledger* is the list `ASSUMPTIONS`. An entry's `build()` returns a model without that
+assumption. The entry records the invariant that then fails and after how many steps, or else the
+number of states in which nothing fails.
+"""
 
 import json
 from collections.abc import Hashable
@@ -78,6 +83,7 @@ def test_an_assumption_is_found_by_its_name_and_by_its_title() -> None:
 
 @pytest.mark.slow
 def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> None:
+    # A `problem` of None means that the search found what the entry records.
     code = run(["assumptions", "A2", "a3", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
@@ -138,6 +144,8 @@ def test_a_batch_that_comes_twice_is_stored_twice_whichever_answer_is_heard(
     """[ROL-31] A14 hears the first answer before the second batch comes, or the second alone."""
 
     def reached(slot: Hashable, copy: Hashable) -> bool:
+        # `slot` is the state of the batch f1.1, and `copy` is b1's log. The first answer names
+        # offset 0.
         stored = copy.records if isinstance(copy, Log) else ()
         first = isinstance(slot, Acknowledged) and slot.first == 0
         return len(stored) > 1 and isinstance(slot, Acknowledged) and first == is_heard

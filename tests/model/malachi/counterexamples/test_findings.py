@@ -1,4 +1,9 @@
-"""Each finding's claims: the rules that permit it, its fix, and the scopes that were searched."""
+"""Each finding's claims: the rules that permit it, its fix, and the scopes that were searched.
+
+A *finding* is a known counterexample, and its *remedy* a change of the rules that fixes it. A
+remedy lists the invariants that still fail with it, under `gives_up` and `leaves`. `PLACES` are the
+areas of the protocol in which bugs were suspected.
+"""
 
 import json
 import re
@@ -120,6 +125,7 @@ def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golde
 
 
 def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
+    # This remedy changes no rule and no setting.
     finding = small("F29")
     nothing = partial(model_with_invariant, finding.invariant, "authoritative", {}, {})
 

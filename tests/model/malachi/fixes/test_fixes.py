@@ -1,4 +1,9 @@
-"""What the reports say of each fix is what the check of that fix finds."""
+"""What the reports say of each fix is what the check of that fix finds.
+
+An *option* is one way to fix a bug. Its set of changes is checked `alone` and `with_prerequisites`.
+`RESULTS` has the recorded result for each set: the findings that it `closes`, and the `harms` that
+it adds to today's Malachi, each with a run.
+"""
 
 import json
 import re

@@ -66,6 +66,8 @@ def searched_with_labels(scope):
 
 @pytest.mark.slow
 def test_the_client_scopes_hold_and_exercise_each_fault_and_each_invariant():
+    # A label begins with the script's line, and contains `UNMET` if that line's fault did not
+    # happen.
     with_precondition_met = set()
     for scope in CLIENT_SCOPES:
         report, labels = searched_with_labels(scope)
@@ -136,6 +138,7 @@ def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, caps
 
 def begun_in(scope):
     """The acts that an open scope offers first."""
+    # Play the scope's fixed start first. A move has the next state at index 1, and its choice at 3.
     space = scope_named(scope).build().steps[0].rule.space
     state = space.first
     while started := space.moves(state, START):

@@ -1,4 +1,8 @@
-"""A fault suspends only one condition of the client invariants, and only while it lasts."""
+"""A fault suspends only one condition of the client invariants, and only while it lasts.
+
+Such a suspension is an *excuse*. The tests plant a defect, which must go unreported while the
+excuse lasts and be caught afterwards. A defect gets the original rule, and then its arguments.
+"""
 
 import re
 from dataclasses import replace
@@ -58,6 +62,7 @@ def refusing(plan, front, topic, records, *effects):
 
 def forgetting(append, copies, *given):
     """A defect: the record z0 is acknowledged, but only the first replica keeps it."""
+    # `given` begins with the replica set, the segment's start and the records.
     after, reply = append(copies, *given)
     if given[2][0].value != b"z0":
         return after, reply
@@ -224,6 +229,7 @@ def test_no_failure_is_excused_once_liveness_is_required(excuse):
 
 
 def test_the_manual_shows_the_table_of_excuses():
+    # The columns are an excuse's name, its cause, what it suspends, and until when.
     page = (Path(__file__).parents[4] / "docs/reference/promises.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| \*(.+?)\* \| (.+?) \| (.+?) \| (.+?) \|$", page)
 

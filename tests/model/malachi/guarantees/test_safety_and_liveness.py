@@ -1,4 +1,8 @@
-"""Safety and liveness have no excuse: runs that a lenient checker would pass, and their repairs."""
+"""Safety and liveness have no excuse: runs that a lenient checker would pass, and their repairs.
+
+Each entry of `changes` wraps the rule of that name, and gets the original as its first argument.
+"The audit" is a final act that writes to the cluster and reads everything back.
+"""
 
 import re
 from dataclasses import replace
@@ -157,6 +161,9 @@ def test_the_audit_with_a_dead_broker_finds_a_short_tail(repair, promise):
 
 def test_a_sweep_that_reads_the_log_before_the_disks_loses_records():
     """[REP-19]"""
+    # `sweepable` gets the stored segments from before the read of the metadata log and from now.
+    # The defect uses the later list for both, so a segment that opened meanwhile looks like an
+    # orphan.
     sweep, write = "f1 expires what is more than 9 records", "f2 produces a0"
     script = run(*WRITTEN, "f2 rolls", together=((sweep,), (write,)), **THREE)
     log_first = {"sweepable": lambda it, view, unread, _, now: it(view, unread, now, now)}
@@ -166,6 +173,7 @@ def test_a_sweep_that_reads_the_log_before_the_disks_loses_records():
 
 def test_a_sweep_that_believes_a_silent_vnode_loses_records():
     """[REP-19]"""
+    # The defect empties the list of vnodes that did not answer.
     together = (("f1 expires what is more than 9 records",),)
     script = run("f2 produces a0", together=together, unreliable=("vnodes",), **THREE)
     believing = {"sweepable": lambda it, view, _, *disks: it(view, (), *disks)}
@@ -283,6 +291,7 @@ def test_a_fence_can_come_between_the_appends_to_two_followers():
     ],
 )
 def test_the_fewest_brokers_return_that_leave_each_segment_a_majority(replicas, down, needed):
+    # The first state variable is a frontend, whose view has the topic.
     setup = Script(brokers=4).setup
     opened = RegisterSegment(SEGMENT.range_id, SEGMENT, tuple(replicas.split()), 0)
     control, _ = vnodes.command(initial_variables(setup)[0].view, opened)
@@ -299,6 +308,7 @@ def log(start, count):
 
 def test_only_a_copy_from_the_start_to_the_edge_is_whole():
     """[HEA-30]"""
+    # The segment starts at offset 1, and is sealed at 3. The dead b5 and the spare b6 play no part.
     healing = calling.Healing(SEGMENT, ("b1", "b2", "b3", "b4"), "b5", "b6", 1, 3)
     copies = {"b1": log(1, 1), "b2": log(1, 2), "b3": log(1, 3), "b4": log(3, 0)}
 

@@ -139,6 +139,8 @@ def test_a_new_invariant_is_judged_without_a_line_in_the_table():
 
 def acknowledged_run():
     """Return a checker after one acknowledged record that b1 and b2 hold, and the moment."""
+    # The three events are the plan, the append and its answer. `moments` has the control plane and
+    # the copies before, between and after them.
     checker, plane = RunChecker("authoritative"), ControlPlane(REFERENCE, initial_view())
     calls, front = (
         Recorder(REFERENCE, "f1"),
@@ -162,6 +164,8 @@ def acknowledged_run():
 
 @pytest.mark.parametrize(("length", "is_hidden"), [(1, False), (0, True)])
 def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(length, is_hidden):
+    # A seal at length 0 cuts off the acknowledged record. Its bytes (45) and time (0) do not
+    # matter.
     checker, before = acknowledged_run()
     seal = SealSegment(segment_of(0), length, 45, 0)
     plane, reply = vnodes.command(before.plane, seal)

@@ -96,6 +96,7 @@ def by_name(listed):
 
 
 def test_check_judges_every_invariant_but_those_listed():
+    # `counts.txt` has a line with the name of each invariant that some scope checks.
     counts = files("malachi_model.checker.generated").joinpath("counts.txt").read_text("utf-8")
 
     assert set(TRUE) - set(counts.splitlines()) == by_name(NOT_IN_CHECK).keys()

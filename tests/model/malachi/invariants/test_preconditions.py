@@ -1,4 +1,9 @@
-"""No invariant holds vacuously: its precondition is met somewhere, and its negation fails."""
+"""No invariant holds vacuously: its precondition is met somewhere, and its negation fails.
+
+In `Law(name, rule_id, sentence, reads, holds, speaks)`, `speaks` is the precondition. A report
+counts an invariant's `cases`, and how many `met` it. An invariant is *idle* in a scope if none did,
+and to *turn* it is to negate its conclusion.
+"""
 
 import ast
 import json
@@ -170,6 +175,8 @@ def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> 
 
 def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
     """What is printed says that there are so many at least."""
+    # Two counters from 0 to 30 give 961 cases. All meet the precondition, but counting stops at
+    # 512.
     scope = SCOPES[0]
     invariant = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
 

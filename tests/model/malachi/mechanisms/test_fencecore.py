@@ -1,4 +1,7 @@
-"""FenceCore, the small benchmark model of fencing, has its known state counts."""
+"""FenceCore, the small benchmark model of fencing, has its known state counts.
+
+Its size is (frontends, segments, batches of each frontend).
+"""
 
 from dataclasses import replace
 
@@ -72,6 +75,8 @@ def test_its_defect_hides_an_acknowledged_record_in_ten_steps() -> None:
     ],
 )
 def test_each_of_its_invariants_can_be_broken(rule_id: str, state: tuple[object, ...]) -> None:
+    # `state` has what the invariant reads: the segments, and perhaps the acknowledged offsets or a
+    # store.
     invariant = next(
         invariant for invariant in fencecore(2, 2, 2).laws if invariant.clause == rule_id
     )

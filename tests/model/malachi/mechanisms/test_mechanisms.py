@@ -1,4 +1,9 @@
-"""The model of producing and rolling: its bounds, steps and faults, and repeatable counts."""
+"""The model of producing and rolling: its bounds, steps and faults, and repeatable counts.
+
+In the names of steps, `f1.1` is the first batch of the frontend f1, and `f1/s0` is its fence of the
+segment s0. A frontend's *head* is its cached active segment, and its *counter* the next offset that
+it expects. It *owes* a roll while it still has to fence and seal a segment.
+"""
 
 import json
 import os

@@ -1,4 +1,8 @@
-"""Liveness of rolls, refreshes and held batches, and the fairness that each needs."""
+"""Liveness of rolls, refreshes and held batches, and the fairness that each needs.
+
+A frontend *owes* a roll until that is *settled*, normally by the segment's seal. It *holds* a batch
+that its own fence has overtaken. `FAIR` lists the rules that must run in the end, for each goal.
+"""
 
 from dataclasses import replace
 

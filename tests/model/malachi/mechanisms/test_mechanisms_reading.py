@@ -1,4 +1,9 @@
-"""The model of consumers: its steps, invariants and bounds."""
+"""The model of consumers: its steps, invariants and bounds.
+
+The frontend f2 writes, and the consumer c1 reads through f1. "c1 reads 2" asks for two records. A
+page is shown as "VALUE at OFFSET" for each record, and then its cursor, whose *source* counts
+through the range's ancestors and the range itself. `Left` says what may still happen to the topic.
+"""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,9 @@
-"""The models of frontend restarts, recovery and segment expiry."""
+"""The models of frontend restarts, recovery and segment expiry.
+
+`f2.1` is the first batch of the frontend f2. It is an `Orphan` if f2 restarts while it is in
+flight. In a *recovery*, a frontend asks the primary for the range's end, which becomes its
+*counter*.
+"""
 
 from dataclasses import replace
 

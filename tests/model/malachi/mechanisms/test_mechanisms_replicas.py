@@ -1,4 +1,9 @@
-"""The model with a separate store for each replica: failover, healing and retention."""
+"""The model with a separate store for each replica: failover, healing and retention.
+
+The segment s0 has the primary b3 and the followers b1 and b2. `b1.s0` is b1's copy, `f1/s0` the
+frontend f1's fence, `f1.1` its first batch, and `f1.1.1` that batch's first record. The variable
+`coordinator` has the task in progress, or None.
+"""
 
 from collections.abc import Mapping
 

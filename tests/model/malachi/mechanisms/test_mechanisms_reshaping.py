@@ -1,4 +1,9 @@
-"""The model of splits and merges: its steps and bounds."""
+"""The model of splits and merges: its steps and bounds.
+
+To *reshape* is to split or merge. The frontend f2 does so once it has fenced and sealed each
+parent's *head*, its active segment. `f2.work` is its progress, and `Reshaping(0)` has no tries
+left. `f1.1` is the first batch of f1.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""The models of cached metadata: commands, the journal, late reads and replay."""
+"""The models of cached metadata: commands, the journal, late reads and replay.
+
+`commanded` makes a scope without stores. For each frontend, `orders` lists its calls, and
+`refreshes` says how often it may read the control plane. `f1.1` is f1's first call, and `o.1` the
+operator's. `Reads(0)` means that no read is left or under way.
+"""
 
 import pytest
 
@@ -108,6 +113,7 @@ def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
 
 def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell() -> None:
     """[RNG-40] Both leave the frontend as it was, and only one the control plane."""
+    # The step writes the frontend, the call's result and the control plane, in this order.
     kinds = frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED})
     walk = run(commanded(orders=((Create(),),), refreshes=(1,), faults=1, kinds=kinds))
 

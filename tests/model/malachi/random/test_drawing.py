@@ -1,4 +1,9 @@
-"""What a seed draws, and the acts and promises that the drawn values need."""
+"""What a seed draws, and the acts and promises that the drawn values need.
+
+An act "at once" completes with all its messages. `window` is how long a frontend waits for the
+answer to a fence, and `tick` is the period of its timer. `finish()` ends a run with the *audit*,
+which writes and reads back. `history.holes` names the known bugs that the run has triggered.
+"""
 
 import re
 from dataclasses import replace
@@ -45,6 +50,8 @@ def broken_at_the_end(*lines, **settings):
 
 
 def test_each_drawn_cluster_can_be_named_as_a_scope():
+    # The last assertion wants timers that are shorter than the window (-1), equal (0) and longer
+    # (1).
     scripts = [draw_cluster(Dice(seed)) for seed in range(100)]
 
     for each in scripts:
@@ -81,6 +88,7 @@ def test_a_line_with_drawn_arguments_still_counts_as_offered():
 
 @pytest.mark.slow
 def test_the_first_runs_have_large_numbers_and_every_kind_of_step_of_time():
+    # `steps` notes whether time passed by less than a window (-1), exactly one (0), or more (1).
     starts, numbers, steps = set(), set(), set()
     for seed in range(60):
         dice = Dice(seed)

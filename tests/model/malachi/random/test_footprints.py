@@ -1,4 +1,9 @@
-"""A saved run names what its faults hit, so that it means the same after a reordering."""
+"""A saved run names what its faults hit, so that it means the same after a reordering.
+
+The records a0 and c3 go to different ranges, and "(2)" aims a fault at the second matching message.
+A step's *footprint* notes which segments it and its faults touched. `unmet` has the faults that
+found nothing to hit.
+"""
 
 import pytest
 

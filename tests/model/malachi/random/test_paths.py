@@ -1,4 +1,8 @@
-"""A path of a script or of an open search becomes a run that does the same."""
+"""A path of a script or of an open search becomes a run that does the same.
+
+A *path* is a sequence of moves in a search's state space, and a *run* is a script of numbered
+steps. A move is a tuple with the next state at index 1, and the invariants' verdict at index 2.
+"""
 
 from dataclasses import replace
 from random import Random
@@ -51,6 +55,8 @@ def random_path(space, seed):
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_a_random_path_becomes_a_run_with_the_same_end(name):
+    # `state[1]` encodes the cluster's variables, of which the control plane is the fourth from
+    # last.
     settings, rules = settings_named(name), rules_of(name)
     space = scripted_model(name, settings.script, settings.faults, rules).steps[0].rule.space
 

@@ -1,4 +1,8 @@
-"""Random runs with the repairs up to a step of the plan: a few of those in `plan_steps.py`."""
+"""Random runs with the repairs up to a step of the plan: a few of those in `plan_steps.py`.
+
+The *plan* is the order in which to adopt the repairs. An *alarm* is a violation that no known bug
+excuses. In a run, "2: goes on" delivers the next message of act 2.
+"""
 
 import pytest
 

@@ -1,4 +1,9 @@
-"""Random runs: that they agree with the search, and what they have found."""
+"""Random runs: that they agree with the search, and what they have found.
+
+A step begins with the number of its act. "At once" completes the act, and "2: goes on" delivers the
+next message of act 2. A report's `but_for` names the known bugs whose violations were excused, so
+`("holds", ())` means that nothing was violated.
+"""
 
 import os
 import random
@@ -302,6 +307,8 @@ def played(*lines, **settings):
 
 
 def test_only_the_coordinator_settles_a_fence_without_its_seal():
+    # An act `offers` the lines that a random run may draw now. Settling is offered only after the
+    # seal.
     lines = ("f1 produces a0 at once", "f1 rolls at once, but the fence gets no answer")
     lines += ("f1 produces c0 at once",)
     sealed = played(*lines, "f1 looks for orphaned fences at once")

@@ -1,4 +1,7 @@
-"""The swarm runs of Malachi's protocol: their table, their faults, and what they catch."""
+"""The swarm runs of Malachi's protocol: their table, their faults, and what they catch.
+
+A *swarm* run draws a few kinds of acts and faults from the table `KINDS`, and uses only those.
+"""
 
 import json
 import re
@@ -72,6 +75,7 @@ def test_every_setting_of_a_script_varies():
 
 
 def test_a_preferred_kind_brings_the_kinds_and_settings_that_it_needs():
+    # Draw one kind, with a weight that makes it "heal".
     swarm = draw_swarm(Dice(0), (("heal", 1e9),), counts=[1])
 
     assert {"heal", "stop", "sweep_and_fence", "produce"} <= set(swarm.kinds)
@@ -93,6 +97,7 @@ def test_several_acts_complete_at_a_frontend_while_its_message_is_held():
 
 
 def test_an_outage_loses_every_later_message_of_its_kind():
+    # False sorts before True, so no commit gets through after the first lost one.
     player = run_of(0, "commit", "commands", outage=100, fault_rate=0.4)
     steps = map(parse_step, script_of(player).steps)
     are_lost = [bool(step.faults) for step in steps if " commits " in step.line]

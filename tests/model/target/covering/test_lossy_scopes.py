@@ -1,4 +1,9 @@
-"""The covering search on the target's roles: what it reaches, finds, and refuses to decide."""
+"""The covering search on the target's roles: what it reaches, finds, and refuses to decide.
+
+That search keeps every message for ever, and a set of states for each node. A *wide* search merges
+similar states, a *loose* one merges still more, and a *slim* one replaces values that nobody should
+read by placeholders. A *ghost* is one value of the history variables.
+"""
 
 import copy
 import json
@@ -135,6 +140,8 @@ def comparable(facts, calls, *nodes):
 
 def reached(made):
     """Expand the state sets of a covering search, for comparison with a plain search."""
+    # Each of `state.sets` is a bit mask of one node's states. A ghost begins with `facts` and
+    # `calls`.
     numbers = {
         (state.ghost, each) for state in made.search for each in product(*map(members, state.sets))
     }
@@ -185,6 +192,7 @@ def test_a_counterexample_is_a_short_run_of_the_plain_model_and_of_the_network()
 
 
 def test_a_false_alarm_of_the_wide_search_leads_to_the_exact_one(monkeypatch):
+    # With no event binding, the wide search merges so much that it finds an impossible violation.
     monkeypatch.setattr(phases.TargetPhase, "is_binding", lambda _phase, _event: False)
 
     report = searched(SMALL["roll"])
@@ -237,6 +245,8 @@ WATCHED = lossy(coordinators=1, most_segments=1, goals={"failover": ("t/r0/s0 is
 
 
 def test_a_grace_period_is_outlasted():
+    # This coordinator acts on a suspicion only at the third tick. "holds" requires that the search
+    # still reaches the goal of `WATCHED`, a failover.
     def patient(node, event):
         count = getattr(node, "count", 0)
         if isinstance(event, Tick):
@@ -336,6 +346,7 @@ def test_the_verdict_says_that_the_coordinator_is_only_sampled(capsys, tmp_path)
 
 
 def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
+    # Without `_masked_rounds`, the search skips none of the coordinator's rounds.
     def sent_and_ticks():
         made = attempt(lossy(PRODUCE, coordinators=1, most_segments=1), Method())
         values = made.system.signals.values

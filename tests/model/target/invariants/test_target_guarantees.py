@@ -1,4 +1,8 @@
-"""The guarantees on which the proof relies are true in runs, and false for wrong roles."""
+"""The guarantees on which the proof relies are true in runs, and false for wrong roles.
+
+A message's *guarantee* is what must be true when it is sent. `with_messages_judged` replays a run,
+and checks that for each message. `stage.coordinate(n)` gives the coordinator n ticks.
+"""
 
 from dataclasses import replace
 
@@ -45,6 +49,7 @@ def test_messages_of_every_kind_keep_their_guarantees_in_runs():
 
 @pytest.mark.slow
 def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
+    # The edit makes a store's inventory report a move number that is one too high.
     with edited(
         "store", "copy.size, copy.move)\n        for", "copy.size, copy.move + 1)\n        for"
     ):

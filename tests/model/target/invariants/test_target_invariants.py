@@ -1,6 +1,10 @@
 """The checkers of parts, cursors, last pages, brokers, health, the sweep and costs.
 
 Each story passes with the reference, and then fails with a forged answer or without a guard.
+
+`Stage(n)` is a simulated cluster of n brokers, in which `hold` delays messages until `release()`.
+`coordinate(n)` gives the coordinator n ticks, and `serve()` ends all faults and checks liveness. A
+batch for several ranges is answered in *parts*. The *sweep* deletes copies that are not listed.
 """
 
 from dataclasses import replace
@@ -140,6 +144,8 @@ def test_a_history_has_a_produce_for_each_part():
 @pytest.mark.parametrize("is_sealed", [False, True])
 @pytest.mark.parametrize("cursor", [Cursor(0, 0), Cursor(0, 1), Cursor(0, 2), Cursor(1, 0)])
 def test_just_a_cursor_beyond_the_end_may_be_refused(cursor, is_sealed):
+    # With one record, the range ends at (source 0, offset 1). Forge the opposite of the right
+    # answer.
     stage = Stage()
     stage.produce("a")
     if is_sealed:
@@ -286,6 +292,9 @@ def test_a_healthy_result_permits_one_loss_counted_from_its_request(is_answered)
 
 
 def test_liveness_is_required_after_a_permitted_loss_even_of_a_majority():
+    # The held move lists a damaged copy after the healthy result, so one lost disk leaves one
+    # intact copy. The segment must still not be forfeited, which would exempt it from the
+    # guarantees.
     stage = Stage(4)
     stage.produce("a")
     stage.roll()

@@ -1,4 +1,8 @@
-"""A design may heal a copy in chunks, but that excuses neither lost records nor a standstill."""
+"""A design may heal a copy in chunks, but that excuses neither lost records nor a standstill.
+
+A `Tail` carries the records that a copy lacks. `end_faults(IDLE)` checks liveness without load.
+Healing then has `BACKLOG_ROUNDS` rounds, and `ROUNDS_PER_CHUNK` more for each new chunk.
+"""
 
 import pytest
 
@@ -103,6 +107,7 @@ def with_a_damaged_copy(roles, **settings):
 
 def failure_of(stage):
     """Return the invariants that the liveness phase finds violated, and after how many rounds."""
+    # The coordinator c1 ticks once in each round. The rounds for recovery do not count.
     played = len(stage.player.played)
     with pytest.raises(ViolationError):
         stage.end_faults(IDLE)

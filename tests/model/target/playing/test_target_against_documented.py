@@ -20,6 +20,7 @@ class Documented(Cluster):
 
     def produce(self, records):
         """Produce a batch, and return its placements."""
+        # After the batch, frontend 0 fences each full segment, and records the answers as seals.
         front = self.fronts[0]
         self.fronts[0], reply = producing.produce(front, TOPIC, records, self._append, self.control)
         self.fence(0, 0)
@@ -111,6 +112,8 @@ def test_consumers_get_the_same_records_order_and_skips(examples):
 
 def play(documented, target, what, first, second, number):
     """Make one request of both protocols, and compare their answers."""
+    # `first` and `second` are random numbers that select the range, the frontend and one to three
+    # keys. `number` makes the values unique.
     active = ranges.active_range_ids(documented.fronts[0], TOPIC)
     range_id, frontend = active[first % len(active)], ("f1", "f2")[second % 2]
     if what == "produce":

@@ -1,4 +1,8 @@
-"""Liveness under faults that last."""
+"""Liveness under faults that last.
+
+`stage.is_cut` selects the messages that are always lost, and `kind(None, ...)` matches every type.
+`edited(module, old, new)` takes a guard out of a role, to show that the test depends on it.
+"""
 
 from malachi_model.checker.model.target.defects.arrangements import (
     acknowledge_without_one,

@@ -1,4 +1,9 @@
-"""When the target must be live, and which choices liveness leaves to an implementation."""
+"""When the target must be live, and which choices liveness leaves to an implementation.
+
+`Stage(n)` is a cluster of n brokers, and a *head* is an active segment. The step
+`Serve(seed, topics)` ends the faults and checks liveness. A run's `was_due` says whether liveness
+was required, and `broken` names the violated invariants. `edited(module, old, new)` alters a role.
+"""
 
 from dataclasses import replace
 
@@ -128,6 +133,9 @@ def test_disks_that_were_lost_before_a_head_was_proposed_excuse_nothing(story):
 
 @pytest.mark.parametrize("has_answered", [False, True])
 def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
+    # A vnode sends `Probe` to the disks of a proposed head, and opens it once a majority is
+    # `Present`. So only disks that had answered get into it. It is then forfeited: exempt from the
+    # guarantees.
     stage = Stage()
     stage.begin(batch("a"), hold=kind("Present" if has_answered else "Probe"))
     stage.do(LoseDisk("b1"))
@@ -239,6 +247,8 @@ def test_the_reference_answers_each_request_within_its_round(count, monkeypatch)
     demand = LivenessPhase._demand_success  # noqa: SLF001 - the test wraps it
 
     def noting(liveness, request, *others, **named):
+        # A request may still be open only if a majority is missing, in the cluster or for some
+        # segment.
         call = liveness.truth.calls[request]
         waits_for_the_dead = call.operation == CheckHealth() and liveness.dead
         losses, segments = liveness.player.losses, liveness.truth.listed()

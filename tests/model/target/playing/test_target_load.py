@@ -1,4 +1,9 @@
-"""Liveness in an idle cluster and in a busy one. Revision 2 has the faults that it has to find."""
+"""Liveness in an idle cluster and in a busy one. Revision 2 has the faults that it has to find.
+
+`Serve(seed, topics, ...)` is the phase of a run that checks liveness, and `was_due` says that
+liveness was required. A revision's *terms* are what it promises. `small_layout(4, "abca")` has four
+brokers, in the racks a, b, c and a, and `Policy("rack", 3)` demands three racks.
+"""
 
 import re
 from dataclasses import replace

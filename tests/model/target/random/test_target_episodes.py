@@ -1,4 +1,8 @@
-"""What the wider random runs draw, and that they can be played again."""
+"""What the wider random runs draw, and that they can be played again.
+
+A message's id is its sender, its receiver, its type, and its number among such messages.
+`Deliver(id, is_old=True)` delivers a duplicate of an earlier message.
+"""
 
 from dataclasses import dataclass
 from random import Random
@@ -59,6 +63,7 @@ def test_a_run_goes_on_from_any_step_and_plays_again(seed):
 
 @pytest.mark.slow
 def test_a_run_that_needs_an_old_duplicate_is_shrunk():
+    # The edit makes a store forget which requests it has stored.
     stage = Stage()
     for value in "aba":
         stage.produce(value)

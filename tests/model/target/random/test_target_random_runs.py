@@ -1,4 +1,8 @@
-"""What the random runs of the target protocol reach, and that a second judge agrees with them."""
+"""What the random runs of the target protocol reach, and that a second judge agrees with them.
+
+The second judge, `verdict_of`, sees only the clients' requests and replies, as `lines_of` gives
+them.
+"""
 
 from collections import Counter
 
@@ -74,6 +78,8 @@ def test_a_run_of_revision_1_sends_only_what_that_revision_has(count):
 
 @pytest.mark.slow
 def test_some_runs_lose_a_disk_only_after_a_healthy_result():
+    # `draw_run` returns (dice, layout, mix). Replay a run whose mix trusts the health check, and
+    # note before each loss whether a healthy result has permitted it.
     mixes = ((seed, draw_run(seed)[2]) for seed in DEFAULT_SEEDS)
     seeds = (seed for seed, mix in mixes if mix.trusts_health and not mix.is_reckless)
     run = next(it for it in map(play_seed, seeds) if "loss-by-health" in it.player.races.reached)

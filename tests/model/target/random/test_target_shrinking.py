@@ -34,6 +34,8 @@ class Retry(Produce):
 
 
 def test_a_new_field_is_kept_and_the_attempts_of_a_batch_stay_equal(capsys):
+    # Any variant that keeps both requests is accepted. The numbers 3, 5 and 8 shrink to 1, 2 and 3,
+    # and in each variant the two requests must have the same operation.
     retry = Retry(TOPIC, (Record(b"k", b"a"), Record(b"k", b"b")), RequestId("p7", 3))
     asks = [Ask(RequestId("p7", number), "f1", retry) for number in (5, 8)]
     tried = []
@@ -60,6 +62,7 @@ def test_a_failing_simplifier_leaves_a_run_with_the_violation(part, monkeypatch,
 
 
 def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_shows_it():
+    # `unseen` has the same violations, but no client's request.
     seen = EARLY_ACK.play()
     stage = Stage(small_layout())
     stage.tick("c1")

@@ -1,4 +1,7 @@
-"""The swarm runs of the target: their table is complete, and their faults react to messages."""
+"""The swarm runs of the target: their table is complete, and their faults react to messages.
+
+A *swarm* run uses only a few kinds of requests and faults, which it draws from the table.
+"""
 
 from dataclasses import fields
 from typing import get_args
@@ -52,6 +55,8 @@ def after_two_produces(layout, preferences=()):
 @pytest.fixture
 def holding_an_append(monkeypatch):
     """A fault injector that holds back an `Append`, and aims its faults at the brokers in it."""
+    # Take the chance out: watch one kind of message, prefer `Append`, always hold it, and always
+    # aim.
     monkeypatch.setattr(reactive_faults, "WATCHED_KINDS", (1,))
     monkeypatch.setattr(reactive_faults, "HOLD", 1)
     monkeypatch.setattr(reactive_faults, "HOLD_MOVES", (1,))
