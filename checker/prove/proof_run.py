@@ -118,6 +118,8 @@ def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Pl
 
 def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
     """Return an obligation's result as JSON, replaying each counterexample to describe it."""
+    # "shapes" counts the combinations of discrete choices, "drawing" is the time spent outside the
+    # invariants, and "laws" has the result of each invariant.
     return {
         "step": worked.name,
         "shapes": worked.shapes,
@@ -171,6 +173,7 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, invarian
 
 def brief_state(variables: Parts) -> dict[str, object]:
     """Return a short form of a proof state for display, by variable name."""
+    # A proof about reading brings its own texts (`LazyText`). Any other state is formatted here.
     told: dict[str, object] = {
         name: value.words() for name, value in variables.items() if isinstance(value, LazyText)
     }
@@ -399,6 +402,8 @@ class Proofs:
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
     def _run(self, name: str) -> Plain:
+        # Also report which edited branches the paths have taken, since nothing is proved of the
+        # others.
         with probing_edits() as taken:
             result = run_obligation(name, self._asked, self._rules)
         return {**result, EXERCISED: sorted(taken)} if taken else result

@@ -170,11 +170,13 @@ def reply_spec_rule(call: CallLine, difference: Divergence) -> str:
         case "unknown" | {"offsets": "unknown"}:
             return "RDG-23"
         case _:
+            # A page is recorded as [records, cursor, skips], and each has its rule.
             return {"0": "RDG-14", "1": "RDG-11", "2": "RDG-20"}[part[1]]
 
 
 def effect_spec_rule(call: CallLine, path: str) -> str:
     """Return the rule to report if a call's command, append or read is wrong or missing."""
+    # "effects[2].request.offset" gives the index 2, the part "request", and below that "offset".
     found = EFFECT.match(path)
     at, part, below = found.groups() if found else ("0", None, None)
     recorded = call.effects[int(at)] if int(at) < len(call.effects) else {}

@@ -1,4 +1,9 @@
-"""Runs a case whose steps call frontends and deliver their messages to the stores."""
+"""Runs a case whose steps call frontends and deliver their messages to the stores.
+
+A `Term` is a JSON value. `fields`, `items` and `text` return one as an object, a list or a string,
+or raise an error with the name in their second argument. A `Divergence` is (path, expected,
+observed). A `Dispatch` is a batch, a `Roll` is a fence, and a `Latch` is a fence's answer.
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -102,6 +107,8 @@ def store_differences(
         old, new = before.get(segment_id), after.get(segment_id)
         if old is new:
             continue
+        # Compare only the records after the common prefix, and add its length back to the reported
+        # index.
         kept = 0 if new is None else kept_prefix_length(old, new)
         tails = (
             {segment_id: Log(Offset(log.start + kept), log.records[kept:], log.latch)}
@@ -119,6 +126,7 @@ def store_differences(
 def as_call_line(made: MadeCall) -> CallLine:
     """Convert a call that the reference made into the form that a recording uses."""
     effects = [fields(one, "effect") for one in made.effects]
+    # The call comes from no file, so its line and its number are 0.
     return CallLine(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
 
 
@@ -201,6 +209,8 @@ class SavedMessages:
 
     def deliver(self, message: SavedMessage, step: MessageStep) -> MadeCall:
         """Deliver a batch or a fence to its store, with the step's faults; return the call."""
+        # `is_apart` says that the case tracks this segment's replicas one by one, and not as one
+        # log.
         body, running, faults = message.body, self.caller.machine, decode_answers(step.answers)
         segment_id, is_apart = body.segment_id, body.segment_id in running.backend.copies
         if isinstance(body, Roll):
@@ -221,6 +231,7 @@ class SavedMessages:
         args = {"segment": segment_id, "base_offset": body.base_offset, "records": body.records}
         if not faults and not is_apart:
             return self.caller.call_with(message.frontend, "store_append", args)
+        # The batch is this step's request number 0, and has no command tag.
         fault = next((one for one in faults if one.applies_to(0, "")), None)
         settled = environment.perform_request(
             running.backend, as_effect(body), fault, running.backend.authority, None

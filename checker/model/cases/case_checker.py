@@ -46,6 +46,7 @@ def why_not_in_cases(name: str) -> str | None:
     invariant = all_invariants()[name]
     if is_tempting(invariant) and name not in TEMPTING:
         return "it is known to be false, and what harms clients breaks another invariant"
+    # A binding names the events at which the invariant is checked. One without any always counts.
     calls = [each.calls for each in bindings_of(invariant) if each.subject_kind != "question"]
     if calls and all(each and not each & KINDS for each in calls):
         return "it is about what a caller or a coordinator does, for which a case has no step"
@@ -114,6 +115,8 @@ class CaseChecker:
         elif isinstance(event, Event):
             took = (each for each, reply in commands_in(event) if isinstance(reply, Ok | Created))
             self._took.setdefault(made.frontend, []).extend(took)
+        # Find the requests whose injected answer is neither the real one nor a failure. Policy
+        # lookups have no exchange, so they are skipped in pairing the two lists.
         places = [at for at, each in enumerate(made.made) if each.kind != "policy"]
         placed = zip(places, made.exchanges, strict=True)
         made_up = [

@@ -2,6 +2,10 @@
 
 Writing a case and parsing it again gives the same case. The format is TOML, which has no null, so
 None is written `{none = true}`. Each error message is one line, and names the step if there is one.
+
+`fields`, `items`, `text`, `whole` and `count` check that a value is a table, a list, a string, an
+integer or a non-negative integer. `field(table, key, name)` gets a required key. The last argument
+of each only names the place for an error, and is "" at the top level.
 """
 
 import json
@@ -406,6 +410,7 @@ def _toml_table(name: str, content: Mapping[str, terms.Term]) -> Iterator[str]:
 def _step_lines(
     step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, terms.Term],
 ) -> Iterator[str]:
+    # A step of the target is a plain table. The extra brackets give it the header `[[steps]]`.
     if isinstance(step, Mapping):
         yield from _toml_table("[steps]", step)
         return

@@ -40,6 +40,7 @@ def transcript_of(
     modes = MODES[::-1] if mode_of(model.name) == "raft" else MODES  # the first wins a tie
     ring = first.plane.ring
     tokens = None if ring == vnodes.single().ring else tuple((each, at) for at, each in ring)
+    # Rebuild the policies from the run's lookups, whose first argument is the policy's name.
     policies = {
         made.asked[0]: made.answer
         for step in played

@@ -55,6 +55,7 @@ def read_without_waiting(turn: CallContext, args: Mapping[str, Any]) -> object:
 
 def roll_needing_replicas(turn: CallContext, args: Mapping[str, Any]) -> object:
     """Run `active_roll`, but return `InvalidArgument` if the listed head has no replicas."""
+    # The head is the range's active segment, as a pair (id, segment).
     head = active_segment(metadata_of(turn.front.view, args["range"].topic), args["range"])
     if head is not None and not head[1].replica_set:
         return INVALID_ARGUMENT
@@ -112,6 +113,7 @@ class Deviations:
 
     def entries_for(self, implementation: str) -> tuple[Deviation, ...]:
         """Return the known deviations of an implementation, whatever its version."""
+        # An implementation's name ends at the first comma, where its version begins.
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
@@ -149,6 +151,8 @@ def parse_deviations(document: bytes) -> Deviations:
         raise terms.MalformedError(str(error)) from None
     known = frozenset({"implementation", "recordings", "deviations"})
     terms.check_known_fields(table, known, "the table")
+    # `field` gets a required key, and `text`, `fields` and `count` check a type. Their last
+    # argument names the place for an error.
     implementation = text(field(table, "implementation", ""), "implementation")
     recorded = fields(field(table, "recordings", ""), "recordings")
     counts = {name: count(calls, f"recordings.{name}") for name, calls in recorded.items()}

@@ -151,6 +151,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
     with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
         made = transcript_of(model, trace, name, has_replicas=True)
         if made.mismatch_at is not None:  # later steps would script answers that no longer fit
+            # Keep the step that differs, unless it changes the ring, which no case can express.
             taken = trace.moves[: made.mismatch_at - has_ring_changed(trace, made.mismatch_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
         text = case_files.case_to_toml(cut_at_violation(made.as_case(Heading(name, about))))

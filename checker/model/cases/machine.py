@@ -186,6 +186,7 @@ class CallContext:
     def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command from the view `held`; return the frontend's next view and the reply."""
         view, reply = (self.effects or self.environment).command(held, command)
+        # "apply" means that the reply updates the caller's view. The rule `bring` decides how.
         is_applied = getattr(self.environment.exchanges[-1].answer, "view", "") == "apply"
         if is_applied and not self.is_memory_mode:
             view = self.machine.rules.bring(self.authority, held, command, reply)
@@ -399,6 +400,8 @@ def frontend_call_spec(call: Call) -> CallSpec:
         made: Callable[..., Answered]
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
         effects = turn.effects or turn.environment
+        # Wrap the call in its repairs, and send its commands through `turn.command`, where a repair
+        # may change the view that a reply brings.
         if repairs := turn.machine.repairs:
             plain = replace(OPERATIONS[call.name], run=made)
             made, args = with_repair_changes(plain, repairs).run, {**call.later, **args}
@@ -422,6 +425,7 @@ def outside_call_spec(function: Callable[..., object]) -> CallSpec:
 
 def coordinator_call_spec(function: Callable[..., object], **said_as: str) -> CallSpec:
     """Return the `CallSpec` that calls a coordinator's function on the current metadata."""
+    # `said_as` maps a parameter to its name in recordings, where that differs.
     arguments = recorded_calls.arguments_of(function).items()
     taken = {name: each._replace(said_as=said_as.get(name, name)) for name, each in arguments}
 
@@ -467,6 +471,8 @@ CALLS: Mapping[str, CallSpec] = {
 
 def runner_with(name: str, other: Callable[..., Any]) -> Run:
     """Return a function that makes the call `name` with `other` in place of the reference."""
+    # A call in `ALIKE` is made as its twin: with the frontend that `other` returns, and the reply
+    # Ok.
     if name in ALIKE:
         return runner_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
@@ -578,6 +584,7 @@ class CaseCaller:
         """Describe an action that was done directly on a store as a call, without recording it."""
         said = encode_args(call, args) if terms is None else terms
         shown = self.machine.encoded_state(frontend) if self.is_shown else (None, None, None)
+        # It has no injected faults, and has sent no requests.
         return MadeCall(frontend, call, said, (), write_reply(reply), [], *shown, args, reply)
 
 

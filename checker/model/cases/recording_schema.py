@@ -178,6 +178,8 @@ def recording_schema() -> Schema:
 
 def arguments_schema(name: str) -> Schema:
     """Return the schema of the named call's arguments."""
+    # `said_as` is an argument's name in a recording, and `form` its codec. `record` takes the
+    # required properties first, and the optional ones as keywords.
     entry = CALLS[name]
     arguments = entry.arguments.values()
     taken = {each.said_as: OWN.get((name, each.said_as)) or each.form.used() for each in arguments}

@@ -2,6 +2,10 @@
 
 The header says whether a footer follows; older recordings have none. Unknown fields of a line, such
 as the time of a call, are ignored.
+
+The parsers raise MalformedError through small checks of a JSON value (`Term`): `fields` wants an
+object, `items` a list (of a given length, if any), `text` a string, `count` a non-negative integer,
+and `field` a key that is present. The name that each gets is the path for the error message.
 """
 
 import os
@@ -291,6 +295,8 @@ def _fault_answers(fault: Term) -> Term:
         answer["done"] = True
     if "at" not in fault:
         return answer
+    # The fault hits only the request with the index `at`, so the earlier ones get their real
+    # answers.
     truths: list[Term] = ["ok"] * count(fault["at"], "fault.at")
     return [*truths, answer]
 

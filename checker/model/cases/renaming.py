@@ -33,6 +33,7 @@ def with_real_key(record: Record, place: PositionFun, keyspace_size: int) -> Rec
     """
     key, headers, wanted = record.key, record.headers, place(record.key, keyspace_size)
     if hashing.position_of(key, keyspace_size) != wanted:
+        # Headers are (name, value) pairs. The first value gives up one byte for the key.
         if not key and headers and headers[0][1]:
             key, headers = b"?", ((headers[0][0], headers[0][1][1:]), *headers[1:])
         key = key and (_find_key_at_position(wanted, len(key), keyspace_size) or key)
@@ -59,6 +60,8 @@ def real_broker_names(
     found = {}
     for broker in brokers:
         rank = options.rank_fun
+        # For each segment, the broker's band is the number of brokers that the model ranks below
+        # it.
         bands = [
             (each, sum(rank(each, it) < rank(each, broker) for it in brokers))
             for each in sorted(segments)
@@ -85,6 +88,7 @@ def make_renamer(
     options: Options, keyspace_size: int, names: Mapping[str, str]
 ) -> Callable[[Any], Any]:
     """Return a function that gives a value the broker names and keys that fit the real hash."""
+    # Results are cached by `id`, as (original, renamed). Keeping the original keeps its id unique.
     known: dict[int, tuple[object, object]] = {}
 
     def rename(value: Any) -> Any:  # noqa: ANN401 # any value

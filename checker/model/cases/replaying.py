@@ -1,6 +1,9 @@
 """Replays recordings on the reference, and reports where they differ from it.
 
 Each mismatch is compared with the table of known deviations (`deviations.json`).
+
+The *authority* is the control plane, and a call's *effects* are the requests that it sends. A call
+`has_flags` if its line may have booleans. Then `==` is not enough, because True equals 1.
 """
 
 import json

@@ -2,6 +2,10 @@
 
 A fault replaces the answer to a command, a batch or a read. A case gives either one answer for all
 requests of a kind, or a list with one answer for each in turn.
+
+Each is `Injected(kind, at, answer, is_applied, tag)`, where `at` is the index of the affected
+request, or None for all. `ANSWERS[kind](value, name)` decodes an answer. There and in the type
+checks `fields`, `text` and `count`, the name is only for error messages.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -118,6 +122,7 @@ def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults
     gets an injected failure.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
+    # A failure that `is_true` came from the simulated stores, and was not injected.
     unreplicated = (
         Injected("replicate", at, each.answer, is_applied=True)
         for at, each in enumerate(batches)

@@ -78,6 +78,7 @@ def case_model(setup: Setup, invariant: str = "") -> CaseModel:
     if scope is None:
         raise MalformedError(no_such_scope(setup.scope))
     model, own = model_and_target(setup, scope)
+    # The scope's own version of the invariant excuses known findings, so swap in the strict one.
     if invariant and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
         checks = all_checks(model_named(scope.name))
         strict = {each.name: each for each in checks if each.name == invariant}
@@ -95,6 +96,7 @@ def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
     That is the invariant of the case's defect or finding. The name is empty if the case has
     neither.
     """
+    # Saved cases may name a former finding that is now a defect, and whose fix is in the reference.
     if setup.finding in CORRECTED:
         setup = replace(setup, defect=setup.finding, finding=None)
     if setup.remedy in CORRECTED:
@@ -137,6 +139,7 @@ def fits_scope(one: str, other: str) -> bool:
     """
     if is_scripted(other):
         return True
+    # Scopes with the same structure share the function that displays their states.
     first, second = scope_named(one), scope_named(other)
     return first is not None and second is not None and first.show is second.show
 

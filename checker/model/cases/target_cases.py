@@ -1,4 +1,8 @@
-"""Cases of the target protocol: a cluster, and a script of deliveries, timers and faults."""
+"""Cases of the target protocol: a cluster, and a script of deliveries, timers and faults.
+
+A `Serve` step ends the faults and checks liveness, and a `Fire` is a tick. `BRIEF_OF[revision]` has
+the codecs between that revision's values and the tables of a case file.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -247,6 +251,7 @@ def why_impossible(player: Player, step: Step) -> str | None:  # noqa: C901, PLR
 
 
 def _why_not_served(player: Player, plan: Serve) -> str | None:
+    # A plan may ask for a guarantee that the case's revision of the protocol does not give.
     if demand := demand_beyond(player.truth.terms, plan):
         return too_new(demand, player.network.layout.revision)
     if not plan.names:

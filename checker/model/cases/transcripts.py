@@ -141,6 +141,8 @@ class Transcript:
             unread = {"unreachable": tuple(sorted(args["read"].unread))}
             self._add_call(name, "refresh", {key: it for key, it in (given | unread).items() if it})
         elif event.call == "restart":
+            # `opened` is (options, has a journal). A restart with other options has to be a new
+            # `open`.
             opened = self.caller.machine.opened.get(name)
             if opened and _open_arguments(opened[0], False) == _open_arguments(
                 event.after.options, False
@@ -185,6 +187,7 @@ class Transcript:
         The result is an item of the step's `answers` table. `reached` holds the replicas that got a
         batch, or None if the batch was lost.
         """
+        # A command's answer is (view, reply). "ok" stands for the simulation's own answer.
         got = made.answer[1] if made.kind == "command" else made.answer
         if made.kind == "command":
             return (
@@ -227,6 +230,7 @@ class Transcript:
         """Add the steps that repeat a store's event when each broker has its own copy."""
         call, args, segment_id = event.call, event.args, event.args["segment"]
         segment, log = SEGMENT.encode(segment_id), args.get("log")
+        # A saved batch is keyed by (segment, records), and a saved fence by (segment, None).
         message = self._messages.get((segment_id, args.get("records")))
         if call in APPENDS and message is not None:
             listed = environment.listed_segment(self.backend, segment_id)
@@ -306,6 +310,8 @@ def _setup_commands(metadata: Metadata) -> Iterator[Command]:
     """Yield the commands that create the topics and ranges of a control plane."""
     for name, topic in sorted(metadata.topics.items()):
         yield CreateTopic(name, topic.keyspace_size.bit_length() - 1)
+    # A split makes two ranges with consecutive ids and the same ancestors, whose last is the
+    # parent. Any other range with ancestors was merged from the last two of them.
     made: set[RangeId] = set()
     for range_id, block in sorted(metadata.ranges.items()):
         twin = RangeId(range_id.topic, Number(range_id.seq + 1))

@@ -3,6 +3,10 @@
 The symbolic start states (see `start_states`) assume more than the invariants say: they fix the
 brokers, the primary, the range and some lower bounds. The induction is valid only if each step
 preserves these assumptions too.
+
+A `LazyMap`, `LazyRanges` or `LazyTuple` is an input that the step has left unchanged, so its
+contents need no check. `first_replicas(n)` is the replica set with which segment n opens, the
+primary first.
 """
 
 from collections.abc import Iterable

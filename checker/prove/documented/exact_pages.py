@@ -29,6 +29,11 @@ page invariants hold before the first iteration, and each iteration preserves th
 every page. An iteration looks only at the range that the cursor is in, so two ranges are enough:
 any ancestor, and the consumer's range. The iteration is the reference's own code: `read_consume`
 resumes from the partial page, and is stopped before its next iteration.
+
+`draw.integer(name, n)` is an unknown of at least n, and `draw.pick` tries each option on a path of
+its own. `claim(invariant, *arguments)` is a goal, and `ProofStep(label, before, after, claims)`
+adds the texts for a counterexample. A page's *sources* are the range's ancestors and then the range
+itself. A cursor is an index into them, and an offset.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -148,6 +153,7 @@ def _no_record_skipped_claim(
     behind = Offset((records[-1].offset or 0) + 1) if records else None
     place = any_position(draw, reader.sources)
     came = tuple(records_at(records, place))
+    # The description of a position does not depend on the page, so a dummy page will do.
     each = reader.page_read(START, Count(1), Page((), START)).describe_position(place)
     return claim(reading.a_read_steps_over_no_stored_record, offset, behind, came, each)
 
@@ -205,6 +211,7 @@ def unknown_end_obligation(rules: Rules) -> Obligation:
 def _page_claims(draw: Draw, reader: AnyReader, asked: PageRead) -> Iterator[Claim]:
     yield from whole_page_claims(asked)
     yield claim(reading.a_page_stands_in_order, asked.record_groups())
+    # This holds only if the frontend's counter is not ahead of the stored records.
     if reader.is_level:
         seen = seen_by(reader.front, reader.range_id)
         yield claim(reading.a_page_with_room_has_read_to_the_known_end, asked.passage(), seen)
@@ -291,6 +298,7 @@ def _history_claim(
     place = any_position(draw, reader.sources)
     came = HistoryPage(tuple(records_at(page.records, place)), page.cursor)
     begun, ended = cursor_pair(cursor, reader.sources), cursor_pair(page.cursor, reader.sources)
+    # The record at that position is expected only if it lies between the two cursors.
     stretch: tuple[Passed, ...] = ()
     if place.is_a_record and begun <= (place.source, place.offset) < ended:
         each = reader.page_read(START, Count(1), Page((), START)).describe_position(place)
@@ -513,6 +521,7 @@ def _any_partial_page(
     if not draw.pick("the page has begun", (False, True)):
         cursor = Cursor(stands_in, start)
         return Partial(cursor, Count(draw.integer("budget")), Page((), cursor), has_begun=False)
+    # `cursor` is the request's, and `stands` is how far the page has come since.
     cursor = Cursor(draw.pick("the cursor is in", range(stands_in + 1)), start)
     further = draw.integer("further", 0)
     stands = Cursor(stands_in, Offset(start + further if cursor.source == stands_in else further))
@@ -530,6 +539,8 @@ def _any_partial_page(
 
 def _any_skip(draw: Draw, reader: AnyReader, stands: Cursor) -> Skip:
     """Return an arbitrary skip (a reported gap) that lies before the cursor `stands`."""
+    # The skip is in the cursor's own source, or in the ancestor (source 0) with a known or an
+    # unknown length.
     kinds = ("here", "before", "endless") if stands.source else ("here",)
     kind = draw.pick("its last skip is", kinds)
     if kind == "endless":
@@ -547,6 +558,7 @@ def _any_content_at(
     """Choose the records and skips that a correct, partly filled page may hold for one position."""
     if not passed.covers(place):
         return (), ()
+    # A stored record with one of the reader's keys must be in the page. An expired one may be.
     held = place.held
     is_stored = held is not None and held.is_listed
     records: tuple[Record, ...] = ()
@@ -554,6 +566,7 @@ def _any_content_at(
         records = (held.record(place.offset, is_in_slice=True),)
     if is_stored:
         return records, ()
+    # A position that is gone lies within a skip. In a finished ancestor, its length may be unknown.
     is_endless = place.source < stands.source and draw.pick("its skip is endless", (False, True))
     if not is_endless and not passed.is_gone(place):
         return records, ()

@@ -15,6 +15,11 @@ numbers in them are.
 any timeout.
 
 `three copies ...`: the reference's own quorum and failover keep the invariants: see `replicas`.
+
+An obligation is a function that generates ("draws") an arbitrary state, and yields
+`ProofStep(label, state before, state after, claims)`. In a state, "control" is the control plane,
+"f1" a frontend, "f1.1" its batch, and "s0" the copies of segment 0. `draw.integer(name, 0)` is any
+integer from 0 on. With `floors=False`, a frontend's next segment number stays symbolic.
 """
 
 from collections.abc import Hashable, Iterable, Mapping

@@ -22,6 +22,9 @@ A start state has a concrete structure with unknown integers (see `start_states`
 must end in such a structure (see `closure`). The step is the model's own and runs the reference;
 each comparison forks the execution path. At the end of each path, each invariant runs on the same
 unknowns. If it can be false, the solver supplies integers for which it is.
+
+A state (`Parts`) maps the names of variables to values: "control" is the control plane, "f1" and
+"f2" are the frontends, and "s0", "s1" and so on hold the copies of the segment with that number.
 """
 
 import time
@@ -146,6 +149,7 @@ def offset_and_size_claims(
     step: Step, before: Parts, after: Parts, size: ByteSize
 ) -> Iterator[Claim]:
     """Yield the claims about offsets and byte counts for a step that sends a batch or a seal."""
+    # These steps have the frontend as their first variable, and the batch or fence as their second.
     match step.rule_name:
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
             name = step.writes[0]
@@ -395,6 +399,8 @@ class ObligationResult:
 
 def proof_settings(segments: int) -> ScopeSettings:
     """Return the settings of the proved model, with every step and fault that the proof covers."""
+    # Two frontends have one batch each. Only f1 refreshes its view, since f2's steps are not
+    # proved.
     return ScopeSettings(
         batches=((1,), (1,)), segments=segments, refreshes=(1, 0), sweepers=("f1",), faults=1
     )
@@ -469,6 +475,8 @@ def prove_obligation(
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
+    # A shape is one combination of discrete choices: the structure of a state, without its
+    # integers.
     shapes: set[frozenset[tuple[str, int]]] = set()
     is_taken = False
     with symbolic_lengths():

@@ -7,6 +7,10 @@ records that look alike. The last record of a reply is separate, so that it has 
 An invariant about a page is proved at one arbitrary offset, and so holds at all offsets. Unless
 stated otherwise, the frontend's view equals the control plane, and its offset counter for a range
 is at or above the end of the listed segments.
+
+`draw.integer(name, n)` is an unknown of at least n, and `draw.pick(name, options)` tries each
+option. The *slice* is the set of keys of the range being read. A record's value, such as "r0.s1",
+names its range and segment.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -487,6 +491,7 @@ def seen_by(front: Frontend, range_id: RangeId) -> Seen:
     """Return what a frontend knows about a range, as far as the reading invariants need it."""
     listing = segments_of(metadata_of(front.view, TOPIC), range_id)
     is_recovered = range_id not in front.unrecovered
+    # Reads need no segment number, head, pending roll, awaited fence or journal.
     return Seen(front.offsets.get(range_id), None, None, None, None, listing, (), is_recovered)
 
 

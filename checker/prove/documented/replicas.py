@@ -3,6 +3,10 @@
 In the mode `authoritative`, the model keeps the primary's log, and one log for what a majority
 holds. Here the reference's own quorum and failover run on three real copies instead. The same
 invariants check them, with the longer follower's log in place of the majority's.
+
+`draw.integer(name, n)` is an unknown of at least n. `RunList(record_run(serial, count, offset))`
+and `run_of(count, bytes, overhead)` each stand for `count` records. A `Latch` is the end and size
+at which a log was fenced. A `ProofStep` has a label, the states before and after, and the goals.
 """
 
 from collections.abc import Iterable
@@ -103,11 +107,13 @@ def failover_obligation(rules: Rules) -> Obligation:
     def fail_over_any_copies(draw: Draw) -> Iterable[ProofStep]:
         start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))
         copies = _any_copies(draw, start)
+        # Take any record that a follower has. The primary has it too, so it is on a majority.
         last = Offset(start + draw.integer("acknowledged.place", 0))
         draw.assume(lambda: any(last < copies[each].end for each in FOLLOWERS))
         view = before = view_with_segments([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
         failed = draw.pick("the failed copy is at", BROKERS)
         asked = [b for b in BROKERS if b != failed and draw.pick(f"{b} answers", (True, False))]
+        # A fence returns (the fenced log, its end, its size).
         answers = [FenceAnswer(each, *rules.fence(copies[each])[1:]) for each in asked]
         metadata, heard = metadata_of(view, TOPIC), {SEGMENT: answers}
         for command in rules.failover_plan(metadata, BROKERS, heard, now, ((SEGMENT, failed),)):

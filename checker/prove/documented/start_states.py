@@ -7,6 +7,11 @@ satisfies the invariants is left out.
 
 The control plane's list of segments is generated first, and every other state variable is made to
 fit it. Only the variables that the step needs are generated.
+
+The variables are "control" (the control plane), "f1" (a frontend), "f1.1" (its batch), "f1/s0" (its
+fence of segment 0), "s0" (that segment's copies) and "f1.read" (a `Reading`: the refreshes left,
+and the view under way). `draw.integer(name, n)` is an unknown of at least n. A *latch* is the end
+and size at which a log was fenced.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -100,6 +105,7 @@ def first_replicas(seq: int) -> tuple[Broker, ...]:
 
 def sealed_replica_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
     """Return the two possible replica lists of a sealed segment: after a roll, after a failover."""
+    # The model's failover puts the follower with the lowest name first.
     holder = min(first_replicas(seq)[1:])
     return first_replicas(seq), (holder, *(each for each in first_replicas(seq) if each != holder))
 
@@ -135,6 +141,7 @@ class StateDrawer:
 
     def any_control_plane(self) -> View:
         """Return an arbitrary control plane in which only the last segment may be unsealed."""
+        # Each shape is (the number of segments, whether the last one is open).
         shapes = [(0, False)]
         shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
         count, is_open = self.draw.pick("listing", shapes)
@@ -169,6 +176,7 @@ class StateDrawer:
         view = FIRST_VIEW
 
         def draw_earlier_metadata(draw: Draw) -> Metadata:
+            # An earlier view has a prefix of the segments, whose last one may still have been open.
             shapes = [(0, False)]
             for count, entry in enumerate(entries, start=1):
                 was_open = (True, False) if entry.state is State.SEALED else (True,)

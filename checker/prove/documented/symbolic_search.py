@@ -7,6 +7,10 @@ the same shape.
 
 A counterexample is reported with the smallest integers that lead to it, and confirmed by the plain
 rules.
+
+Values and regions are stored as integer ids. A *row* is a shape with one id for each state
+variable, and a state's *ordinal* is its index in the order of discovery. The region `EVERYWHERE`,
+which is 0, has no constraints, and `NOWHERE` is empty.
 """
 
 from array import array
@@ -257,6 +261,8 @@ class RegionSearch(breadth_first.Search):
             for place, invariant in enumerate(self._invariants)
             if (answer := invariant.first_match(layer, inside)) is not None
         ]
+        # Take the earliest state. It replaces a step's violation only if its parent was expanded
+        # earlier.
         first = min(broken, default=None, key=lambda each: each[0])
         if first is not None and (
             self.found is None or self.parents[first.ordinal] < self.found.ordinal
@@ -270,6 +276,7 @@ class RegionSearch(breadth_first.Search):
     def _expand(self, ordinal: int, inherited: Any, origin: int) -> None:  # noqa: ANN401 - entries of this search
         """Check the steps from the state `ordinal`, and add each successor not yet covered."""
         row, inside = self.rows[ordinal], self.inside[ordinal]
+        # `inherited` has the parent's step results, and `origin` is the step that led here.
         entries: Entries = self.successors.outcomes_in(row, inherited, origin)
         known, met, writes = self.known, self.regions.intersect, self.tables.step_writes
         for step, changes, violations, raised in filter(None, entries):
@@ -391,6 +398,7 @@ def _move_between(search: RegionSearch, before: int, after: int) -> tables.Choic
     row, inside = search.rows[before], search.inside[before]
     entries: Entries = search.successors.outcomes_in(row, *search.successors.nothing)
     for entry in filter(None, entries):
+        # Outcomes are numbered within their region, since concrete values see only that region's.
         numbers: dict[int, int] = {}
         for region, ids in entry.changes:
             number = numbers[region] = numbers.get(region, -1) + 1

@@ -59,6 +59,8 @@ class SliceableRecords(tuple[Record, ...]):
     def __getitem__(self, place: SupportsIndex | slice) -> Record | tuple[Record, ...]:  # type: ignore[override] # one signature for both of tuple's overloads
         if not isinstance(place, slice):
             return tuple.__getitem__(self, place)
+        # Each element stands for the records from `begins` up to `ends`. Keep it if it lies within
+        # the slice, and shorten it if it only overlaps.
         first, behind = place.start or 0, place.stop
         found: list[Record] = []
         begins = 0
@@ -105,6 +107,7 @@ class Unknowns:
         Each batch has at least one record, and each record has room for its name. A segment's size
         limit is positive and, if the model has no size rolls, above the sum of all batches.
         """
+        # `atom_of(x, "<=")` is the constraint x <= 0.
         found: list[Atom | bool] = [atom_of(1 - self.threshold, "<=")]
         for slot in self.slots:
             count, size = unknown_count(slot), unknown_size(slot)
@@ -172,6 +175,7 @@ def _batch_summaries(records: Iterable[Record]) -> Iterator[Record]:
 def _batch_name_of_record(record: Record) -> str:
     if isinstance(record.value, BatchBytes):
         return record.value.name
+    # A real record's value is padded text such as "f1.1.3": its batch, and its number in it.
     return record.value.decode().rstrip().rpartition(".")[0]
 
 

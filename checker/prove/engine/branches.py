@@ -96,6 +96,8 @@ def probing(modules: Iterable[ModuleType], *, has_edits: bool) -> Iterator[set[s
 
 @cache
 def _probed(module: ModuleType, *, has_edits: bool) -> _File:
+    # A probe is code inserted at a branch, which reports its label when a path gets there. `label`
+    # names one function's probes, and fills the two lists as it goes.
     file = str(module.__file__)
     path = path_in_model(file) or file
     branches: list[Branch] = []

@@ -16,6 +16,7 @@ from malachi_model.checker.support.formulas import Formula, formula_if
 
 def smt_integer(text: str) -> int:
     """Return a symbolic integer whose value is the given SMT-LIB term."""
+    # The prefix `TERM` says that the name is to be written out as it is, and not as a variable.
     return unknown(TERM + text)
 
 
@@ -23,6 +24,7 @@ def smt_term(number: int) -> str:
     """Return an integer as an SMT-LIB term."""
     if not is_symbolic(number):
         return smt_literal(number)
+    # A symbolic integer is a sum of unknowns (`parts`) plus a constant (`rest`).
     found = cast("Number", number)
     if found.rest:
         return f"(+ {smt_sum(found.parts)} {smt_literal(found.rest)})"

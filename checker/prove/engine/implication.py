@@ -26,6 +26,7 @@ def unknowns_in(texts: Iterable[str]) -> list[str]:
 def _smt_script(formulas: Collection[str]) -> str:
     """Return an SMT-LIB script that declares the unknowns of some formulas, and asserts each."""
     constants = (f"(declare-fun {name} () Int)" for name in unknowns_in(formulas))
+    # A function is written as `(name/arity ...)`. It is boolean if its name has "is_" or "has_".
     used = sorted({each for text in formulas for each in re.findall(r"\((\w+)/(\d) ", text)})
     functions = (
         f"(declare-fun {name}/{arity} ({' '.join(['Int'] * int(arity))}) {sort})"
@@ -59,6 +60,7 @@ class ClaimSolver:
 
         Raises UndecidedError if the solver gives up.
         """
+        # Skip a claim if these facts include an unsat core that has proved it before.
         left = [
             claim
             for claim in dict.fromkeys(claims)
@@ -67,6 +69,7 @@ class ClaimSolver:
         ]
         if not left:
             return None
+        # The claims follow if their negation contradicts the facts.
         doubt = smtlib(negation(all_of(*left)))
         terms = [*map(self._parsed_term, facts)]
         given = {term.ast.value: text for term, text in zip(terms, facts, strict=True)}
@@ -102,6 +105,7 @@ class ClaimSolver:
         """Return a function that evaluates an SMT-LIB term in `model`; a formula gives 0 or 1."""
 
         def value_of(text: str) -> int:
+            # Z3 parses only formulas, so wrap the term in an equation and take its left side.
             value = model.eval(
                 self._parsed_term(f"(= {text} {text})").arg(0), model_completion=True
             )

@@ -186,11 +186,13 @@ class Number:
         )
 
     def __lt__(self, other: object) -> bool:
+        # For integers, a < b is a - b + 1 <= 0.
         if is_integer(other):
             return _compare_with_zero(_add(self, other, -1) + 1, "<=")
         return NotImplemented
 
     def __ge__(self, other: object) -> bool:
+        # This is the negation of a < b, which for integers is a - b + 1 <= 0.
         if is_integer(other):
             return not _compare_with_zero(_add(self, other, -1) + 1, "<=")
         return NotImplemented
@@ -232,6 +234,7 @@ class Number:
         return self - bit if self % (2 * bit) >= bit else self + bit
 
     def __and__(self, mask: object) -> int:
+        # A mask of the form 2**n - 1 gives the remainder by 2**n. No other mask is supported.
         is_low_bits = type(mask) is int and mask >= 0 and not mask & (mask + 1)
         return self % (cast("int", mask) + 1) if is_low_bits else self._refuse_bitwise(mask)
 
@@ -296,6 +299,7 @@ def _normal_atom(parts: Parts, bound: int, kind: Kind) -> Atom | bool:
     divisor = gcd(*(times for _, times in parts))
     if kind == "==" and bound % divisor:
         return False
+    # The first coefficient has to be positive. If it is not, negate both sides.
     if parts[0][1] > 0:
         return Atom(_divide_coefficients(parts, divisor), kind, bound // divisor)
     positive = _divide_coefficients(parts, -divisor)
@@ -368,6 +372,7 @@ def _format_sum(parts: Parts, rest: int) -> str:
         words += ["-" if times < 0 else "+", f"{size}{name}"]
     if rest:
         words += ["-" if rest < 0 else "+", str(abs(rest))]
+    # Signs and terms alternate. A leading plus is dropped, and a leading minus joins its term.
     if words[0] == "+":
         return " ".join(words[1:])
     return f"-{words[1]}{' ' if words[2:] else ''}{' '.join(words[2:])}"
@@ -433,6 +438,7 @@ class KnownBounds:
         if atom.kind == "==" and not atom.holds:
             self.other.add((parts, bound))
             return
+        # `<=` gives an upper bound, its negation a lower bound, and `==` gives both.
         if atom.kind == "==" or atom.holds:
             self.most[parts] = min(bound, self.most.get(parts, bound))
         if atom.kind == "==" or not atom.holds:

@@ -5,6 +5,11 @@ The function gets its integers and its choices among options from a `Draw`. One 
 unexplored branch, and takes that branch. At each comparison, the solver says which branches are
 feasible. `ReplayedDraw` returns concrete integers, so the same function also runs as one plain
 call.
+
+An `Atom(terms, "<=", bound)` is one linear constraint, whose terms are (unknown, coefficient)
+pairs. A `Clause` is a conjunction of atoms. The *witness* is a set of concrete values that takes
+the current path. At a comparison, branch 0 means that the atom holds, and branch 1 that it does
+not.
 """
 
 from abc import ABC, abstractmethod
@@ -217,6 +222,7 @@ class Explorer(Draw):
         assert name not in self._names, f"{name} is drawn twice"
         self._names.add(name)
         if at_least is not None:
+            # "Not name <= at_least - 1". It is recorded as a decision with a single branch.
             atom = Atom(((name, 1),), "<=", at_least - 1, holds=False)
             self._sofar.domain.append(atom)
             if not self._is_replaying():
@@ -240,6 +246,9 @@ class Explorer(Draw):
 
     def assume(self, holds: Callable[[], bool]) -> None:
         """Restrict the path to values that satisfy a predicate; end it if there are none."""
+        # `rule_ids` has one clause for each way in which the predicate can be true. With none, it
+        # is never true. An empty clause means that it is always true, so there is nothing to
+        # assert.
         if not self._is_replaying():
             found = [
                 (path.condition, path.witness) for path in self.branches(holds) if path.outcome
@@ -295,6 +304,7 @@ class Explorer(Draw):
 
     def _branch_on(self, atom: Atom) -> _Decision:
         """Find the feasible branches of a comparison, take the first, and return the decision."""
+        # The witness shows that one branch is feasible, so only the other needs new values.
         is_met = atom.is_true(self.witness)
         if self.guide is not None and self.guide.prefers(atom) == is_met:
             return self._take(atom, self.witness)
@@ -323,6 +333,8 @@ class Explorer(Draw):
 
         None means only that this shortcut does not apply: such values may still exist.
         """
+        # An unknown that nothing constrains yet, with the coefficient 1 or -1, can give the sum any
+        # value: the bound makes the comparison true, and one more makes it false.
         free = [(name, times) for name, times in atom.parts if self.solver.is_free(name)]
         if not free or abs(free[0][1]) != 1:
             return None

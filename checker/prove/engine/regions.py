@@ -75,6 +75,7 @@ class Regions:
         best = self._solver.satisfying_values(*self.atoms[region])
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)
+        # Binary search on the sum: `high` is reached by `best`, and `low` is taken to be too small.
         low, high = -1, sum(best.values())
         while high - low > 1:
             middle = (low + high) // 2
@@ -91,6 +92,8 @@ class Regions:
             return True
         if len(others) == 1:
             return False
+        # Look for values inside the region that break some constraint of each other region. One
+        # `push` asserts that at least one of its arguments holds.
         self._solver.push(*(((),) if region == EVERYWHERE else (self.atoms[region],)))
         for other in others:
             self._solver.push(*((atom.negated,) for atom in self.atoms[other]))
@@ -108,6 +111,7 @@ class Regions:
             return NOWHERE
         if is_met and self._solver.satisfying_values(*atoms, atom.negated) is None:
             return region
+        # Drop each old constraint that the new one and the others imply.
         kept = atoms
         for each in atoms:
             rest = tuple(other for other in kept if other != each)
@@ -176,10 +180,12 @@ class PathFinder:
             while True:
                 self._place = 0
                 outcome, turns = self._run_catching(run), tuple(self._turns)
+                # A false branch comes right after its true sibling, with which it may merge.
                 while turns and not turns[-1] and _can_merge(found[-1], turns, outcome):
                     found.pop()
                     turns = turns[:-1]
                 found.append((turns, RegionPath(self._regions[len(turns)], outcome)))
+                # Backtrack to the last true branch, and take its false side in the next run.
                 while self._turns and not self._turns[-1]:
                     self._turns.pop()
                 if not self._turns:

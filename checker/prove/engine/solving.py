@@ -195,6 +195,7 @@ class Solver:
 
 def _model_values(model: z3.ModelRef) -> Values:
     """Return the integer values in a Z3 model, parsed from its text to save calls to Z3."""
+    # A definition has a bare or a |quoted| name, and a value such as `5` or `(- 5)`.
     return {
         bare or quoted: -int(negative) if negative else int(positive)
         for bare, quoted, negative, positive in _DEFINED.findall(model.sexpr())

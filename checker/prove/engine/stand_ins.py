@@ -187,12 +187,15 @@ class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
     name: str
 
     def __contains__(self, _range_id: object) -> bool:
+        # The sign of an unknown serves as the arbitrary bool.
         return active_draw().once(self.name, lambda draw: draw.integer(self.name)) > 0
 
     def __sub__(self, _other: object) -> frozenset[RangeId]:
+        # There is only one range, so taking it away leaves nothing, whatever the set held.
         return frozenset()
 
     def __or__(self, other: Any) -> frozenset[RangeId]:  # noqa: ANN401 - a set of that range
+        # `other` has the only range, so the union does not depend on this set.
         return frozenset(other)
 
 
@@ -418,6 +421,7 @@ def symbolic_lengths() -> Iterator[None]:
     if "len" in vars(store):
         yield
         return
+    # Each entry is (namespace, name, old value), where None means that the name was not defined.
     undone: list[tuple[dict[str, object], str, object]] = []
     keepers = _lru_cache_wrapper, IdentityCached
     for name in _modules_to_patch(tuple(sys.modules)):

@@ -2,6 +2,17 @@
 
 Each append, fence, copy and order is a message of its own. Delivering one never uses it up, so it
 may be lost, late or repeated.
+
+A step takes arbitrary inputs from its `Scene`, runs the real rule (`scene.rules`), and records
+goals for the solver. Strings only name the unknowns and choices.
+- `assume_valid(id)` returns a segment's `Lifetime`: its true history, which satisfies the
+  invariant. `with_copies` returns it with some brokers' copies replaced.
+- `assume(condition, id, ...)` relies on what a message's sender has proved of that segment.
+- `claim`, `conclude` and `require` add goals. `claim_change(old, new)` adds the goal that the
+  change keeps the whole invariant.
+- `has_effect` marks the paths which show that the step can happen at all.
+
+A *latch* is the end at which a copy was fenced, and the *edge* is a segment's sealed end.
 """
 
 from collections.abc import Mapping
@@ -49,6 +60,7 @@ def batch_arrives(scene: Scene) -> None:
     sent = scene.dispatch(scene.batch(written))
     it = scene.assume_valid(sent.segment_id)
     scene.assumed.append(equal(written, it.written))
+    # Two kinds of copy are enough, since an append treats a healed copy like a fenced one.
     drawn = {
         each: scene.copy(sent.segment_id, each, f"copy {n}", 2)
         for n, each in enumerate(sent.replica_set)
@@ -134,6 +146,8 @@ def fence_arrives(scene: Scene) -> None:
     )
     scene.conclude(part, new, broker_number(broker), end)
     scene.claim_change(it, new)
+    # Both the reply and the new latch must have the true size: that of an earlier latch, or else
+    # that of the stored records.
     stored = sum(
         RECORD_OVERHEAD + symbolic_len(each.value) for each in (held or Log(start)).records
     )
@@ -149,6 +163,7 @@ def tail_arrives(scene: Scene) -> None:
     scene.assume(invariant.a_sent_copy_was_written, segment_id, sent.start, end_of(sent))
     if scene.may("it was fenced"):
         sent = replace(sent, latch=Latch(any_integer("sent.latch"), any_integer("sent.bytes")))
+    # Only a repair sends tails. An empty, open log where there was none counts as no change.
     log = scene.rules.with_tail(held or Log(sent.start), sent) if scene.has_tails else held
     is_unchanged = log is None or (held is None and not log.records and not log.fenced)
     scene.claim_change(it, it if is_unchanged else scene.with_copies(it, {broker: log}))
@@ -183,6 +198,7 @@ def healing_copy_arrives(scene: Scene) -> None:
     copy = scene.open_log("sent")
     scene.assume(invariant.a_healing_copy_is_whole, segment_id, copy.start, end := end_of(copy))
     copy = replace(copy, latch=Latch(Offset(end), any_integer("sent.bytes")))
+    # With the repair that numbers removals, the copy is marked with the move that it was made for.
     if with_move := scene.rules.with_move:
         if scene.may("it was healed before"):
             copy = repairs.HealedLog(copy.start, copy.records, copy.latch, any_integer("sent.move"))

@@ -3,6 +3,12 @@
 Each command runs on a few neighbouring segments and ranges. It must keep the invariant of its own
 segment, and be a step of the abstract log. Delivering a command never uses it up, so it may be
 lost, late or repeated.
+
+The *abstract log* is the specification of which changes to ranges and segments are allowed. A
+`Lifetime` is the true history of one segment, and a segment is active while its `length` is None.
+`scene.pick(name, *options)` and `scene.may(name)` explore each choice on a path of its own.
+`scene.assume` adds a premise, and `claim`, `conclude` and `require` add goals. At least one path
+must have `has_effect`, or the proof would be vacuous. `ascending(a, b)` is the formula a <= b.
 """
 
 from collections.abc import Mapping
@@ -73,8 +79,10 @@ def initially(scene: Scene) -> None:
     bits = scene.pick("its bits", *range(1, KEYSPACE_BITS_MAX + 1))
     first = metadata_of(scene.rules.command(vnodes.single(), CreateTopic(TOPIC, bits))[0], TOPIC)
     ((root_id, root),), next_range = first.ranges.items(), first.topics[TOPIC].next_range_seq
+    # The root has the keys from 0 up to the size of the keyspace.
     is_root = root == Range(*cast("Any", (0, 1 << bits, 1 << bits))) and root_id.seq < next_range
     scene.conclude(IS_A_STEP, is_root and not first.segments)
+    # Any segment id is still unused: all its flags are false, and no broker has a copy.
     never: dict[str, Any] = dict.fromkeys(FLAGS, False)
     it = lifetime_of(scene.segment_id("any"), scene.replicas)
     it = replace(it, copy_at=lambda _: NO_COPY, **never)
@@ -114,6 +122,8 @@ class RaftLog:
     """
 
     def __init__(self, scene: Scene) -> None:
+        # `own` has the range's (id, segment) pairs. `place` is the target's index, or None if it is
+        # unlisted.
         self.scene, own = scene, scene.entries("log")
         place = scene.pick("it is about", *range(len(own)), None)
         self.target = scene.segment_id("target") if place is None else own[place][0]
@@ -122,6 +132,7 @@ class RaftLog:
         if place is None:
             scene.assumed.append(negation(self.old.is_listed))
         elif own[place][1].length is not None and scene.may("it has never moved"):
+            # Sealed entries are generated with a count of moves. Also try the class without one.
             plain = {each.name: getattr(self.segment, each.name) for each in fields(Segment)}
             own[place] = self.target, Segment(**plain)
         self.listed = own + scene.neighbours(1, has_head=True)
@@ -265,10 +276,12 @@ def _any_range(
 
 def reshape_lands(scene: Scene, *, is_merge: bool) -> None:
     """Prove the step in which the control plane receives a split of a range, or a merge of two."""
+    # Ancestors have lower ids than both ranges, and all ids are below the next unused one.
     older = [RangeId(TOPIC, any_integer(f"ancestor {n}.seq")) for n in range(3)]
     ids, next_range = (*older, RANGE, OTHER), any_integer("next_range")
     scene.draw.assume(lambda: older[0] < older[1] < older[2] < RANGE < RangeId(TOPIC, next_range))
     scene.draw.assume(lambda: older[2] < OTHER < RangeId(TOPIC, next_range))
+    # Either neither range has ancestors, or they share one and have one more each.
     own, others = scene.pick("the ancestors", ((), ()), (ids[:2], (ids[0], ids[2])))
     first, listed = _any_range(scene, "first", RANGE, own)
     second, beside = _any_range(scene, "second", OTHER, others)
@@ -284,6 +297,7 @@ def reshape_lands(scene: Scene, *, is_merge: bool) -> None:
     after = metadata_of(view, TOPIC)
     scene.has_effect = after is not before
     scene.require(type(reply) in map(type, replies_to(command)), after.segments == before.segments)
+    # No segment changes, so committed ends do not matter (0), and no removal is requested (False).
     scene.conclude(
         IS_A_STEP, abstract_log.is_allowed_change(TOPIC, before, after, lambda *_: 0, False)
     )
@@ -307,6 +321,7 @@ def disks_are_swept(scene: Scene) -> None:
     It has listed the disks before, and the vnode may fail to answer.
     """
     log, unread = RaftLog(scene), scene.pick("unread", (), (vnodes.DEFAULT_VNODE,))
+    # The target comes last. Its copy may be newer than the earlier listing of the disks.
     stored = [*(each for each, _ in log.listed if each is not log.target), log.target]
     before = stored if scene.may("it was stored before") else stored[:-1]
     scene.assumed += [scene.assume_valid(each).is_opened for each in before]
@@ -314,6 +329,7 @@ def disks_are_swept(scene: Scene) -> None:
     found = scene.rules.sweepable(read, unread, before, stored)
     scene.has_effect = bool(chosen := scene.rules.orphans(vnodes.merged(read), found))
     scene.has_effect |= "orphan-sweep" not in scene.rules.repairs
+    # A path counts as taken only if it has a goal, even if nothing is chosen.
     scene.require(True)
     for each in chosen:
         scene.claim(invariant.only_expired_records_are_removed, each)

@@ -2,6 +2,11 @@
 
 Each decides on a view of any age, with several segments in two ranges. What it believes about the
 health of brokers may be wrong.
+
+A step runs the real rule (`scene.rules`) on unknowns, which the strings name. It states premises
+with `scene.assume`, and goals with `claim`, `conclude` and `require`. `AnySubset` and `scene.pick`
+try every choice. A *head* is an active segment, whose `length` is None. Segments on the broker pool
+"replica" share their replicas, and that pool's last broker is none of them.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -70,6 +75,7 @@ def claim_valid_plan(
 
     A seal has the end and the size of one of the `answers`, and the time `now`.
     """
+    # Only a path with an effect and a goal shows that the step is possible.
     scene.has_effect = bool(plan)
     scene.require(True)
     for segment_id, group in groupby(plan, lambda each: each.segment_id):
@@ -133,6 +139,7 @@ def failover_is_decided(scene: Scene) -> None:
     Any replicas of the head of `RANGE` answer twice, and so does one other broker. The head of the
     neighbouring range has the fewest answers that can be enough.
     """
+    # The plan is proved with a stub for `seal_at_highest`. A separate path proves that stub right.
     if scene.pick("it checks", "the summary", "the plan") == "the summary":
         lemma.claim_seal_summary(scene)
         return
@@ -159,6 +166,8 @@ def orphaned_fence_is_sealed(scene: Scene) -> None:
     (metadata, _), told = _any_heads(scene), dict[SegmentId, list[tuple[int, int]]]()
 
     def probe(segment_id: SegmentId, primary: Broker) -> Any:  # noqa: ANN401 - an end and a size
+        # The rule returns nothing, or (the copy afterwards, its end, its size). The copy must be
+        # unchanged, and a seal may use only what its fence (`latch`) has recorded.
         held = scene.copy(segment_id, primary, f"copy of {segment_id.seq}")
         if not (probed := scene.rules.probe(held)):
             return None
@@ -200,14 +209,17 @@ def healing_copy_is_sent(scene: Scene) -> None:
     (segment_id, seen), (dead, spare) = _any_sealed_segment(scene), scene.brokers("moved", 2)
     work = calling.begin_healing(segment_id, seen, dead, spare)
     heard = AnySubset(scene, "heard is", seen.replica_set)
+    # The 2 limits the kinds of copy to open and healed, which here also stands for fenced.
     answers: Any = {
         it: scene.lazy_copy(segment_id, it, f"copy at {broker_number(it)}", 2) for it in heard
     }
 
     def cut(log: Log, edge: Offset) -> Log:
+        # A lazy copy has to become a real `Log` first.
         return scene.rules.cut(getattr(log, "chosen", log), edge)
 
     if found := calling.copy_for_spare(scene.rules.whole_copies, cut, work, answers):
+        # `found` is (the brokers with complete copies, the copy to send).
         whole, copy = found[0], scene.claim_well_formed(found[1])
         scene.require(whole == tuple(each for each in seen.replica_set if each in whole))
         scene.require(copy.is_fenced, equal(copy.latch, copy.end))
@@ -223,6 +235,7 @@ def new_replica_is_named(scene: Scene) -> None:
         work = calling.after_copying(work, whole)
         part = invariant.a_spare_keeps_its_copy_until_its_move
         scene.assume(part, segment_id, broker_number(work.spare), moves)
+    # Healing began on the entry `seen`. By now, the view may list the segment differently.
     now = scene.segment("listed", RANGE, is_active=scene.may("it is listed as active"))
     metadata = scene.metadata_with([(segment_id, now)])
     if (rules.is_as_planned is None or rules.is_as_planned(seen, now)) and rules.may_name(work):
@@ -241,6 +254,7 @@ def retention_chooses(scene: Scene) -> None:
         it = metadata.segments[segment_id]
         later = (one for each, one in listed if each.range_id == it.range_id and each >= segment_id)
         total = sum(entry_of(one).size for one in later)
+        # `ascending(limit + 1, x)` is the formula limit < x.
         is_old = age is not None and ascending(age + 1, now - entry_of(it).sealed_at)
         is_too_much = size is not None and ascending(size + 1, total)
         scene.require(it.length is not None)

@@ -6,6 +6,12 @@ The invariant of a command is checked when the command is sent. It then gets no 
 that the control plane can give, with any view that the invariant allows.
 `control_steps.apply_and_claim` proves that this covers the real replies, and `reply_brings_a_view`
 proves that it covers the real views.
+
+In a step, `scene.rules` has the real functions, which return the new frontend, alone or first in a
+tuple. `scene.assume` adds a premise, and `claim`, `conclude` and `require` add goals. The first
+argument of `pick`, `may` and `any_integer` only names the choice or the unknown. `ascending(a, b)`
+is the formula a <= b. A frontend's *horizon* limits its reads: it is the newest segment in its
+view, and the offset (*mark*) up to which it knows records to be durable.
 """
 
 from collections.abc import Callable, Mapping
@@ -92,6 +98,7 @@ class AnyFrontend:
     def __init__(self, scene: Scene, view: View | None = None) -> None:
         self.scene = scene
         self.heard: list[tuple[Command, CommandReply]] = []
+        # One broker more than a segment needs. They are unknowns, so a fixed ranking loses no case.
         brokers = scene.brokers("placed on", scene.replicas + 1)
         options = Options(
             brokers,
@@ -171,6 +178,7 @@ class AnyFrontend:
         old, new = (
             Horizon(newest_seq(it.view), it.durable.get(RANGE, 0)) for it in (self.front, after)
         )
+        # The mark may rise only up to an end that the call has learned.
         segment_id, end = learned or (SegmentId(RANGE, any_integer("none.seq")), 0)
         is_step = abstract_log.moves_horizon(old, new, segment_id.seq, ascending(new.mark, end))
         self.scene.conclude(invariant.each_step_is_one_of_the_abstract_log, is_step)
@@ -184,6 +192,7 @@ class AnyFrontend:
         """
         scene, before = self.scene, self.front
         newest = newest_seq(after.view)
+        # Only changed fields need a proof. Comparing by identity leaves the lazy ones unevaluated.
         changed = {}
         for each in (it for it in fields(Frontend) if it.name not in UNREAD):
             new = getattr(after, each.name)
@@ -271,6 +280,7 @@ def produce_waits(scene: Scene) -> None:
         end = any_integer("answer.offset")
         ways: tuple[ReplicateReply, ...] = (Appended(end), Sealed(end), TIMEOUT)
         answers.append(scene.pick("the primary answers", *ways))
+        # `Appended` names the batch's last offset, so the committed records end one above it.
         learned.extend([(sent.segment_id, end + 1)] if answers[-1] is ways[0] else [])
         return answers[-1]
 
@@ -318,6 +328,7 @@ def fences_are_sent(scene: Scene) -> None:
     caller.claim_invariant(after)
     for roll in rolls:
         scene.claim_roll(roll)
+        # If the rules guess an (end, size) without asking, it must be as good as a fence's answer.
         if guess := scene.rules.end_without_fence(caller.front, roll):
             part = invariant.a_fence_answers_the_end_of_a_closed_copy
             scene.claim(part, roll.segment_id, broker_number(roll.primary), guess[0])

@@ -5,6 +5,11 @@ what it states. It returns a formula for unknown integers and a bool for concret
 and the search check the same code. Brokers are numbers here: b2 is 2. "The log" is the control
 plane's Raft log, and a segment's "edge" is its sealed end. A record is "committed" once a majority
 of the first replicas has taken it before their fences.
+
+The formulas are built without branching: `ascending(a, b, c)` is a <= b <= c, so
+`ascending(a + 1, b)` is a < b, and `implies(p, q, r)` is "if p, then q and r".
+`integer_if(p, a, b)` is "a if p, else b". A "head" is an active segment, and a "spare" is the
+broker to which healing moves a copy.
 """
 
 from collections.abc import Callable, Iterator
@@ -164,6 +169,7 @@ def a_copy_lies_within_its_segment(it: Lifetime, broker: int) -> Formula:
     """
     copy, taken = it.copy_at(broker), it.taken_by(broker)
     is_cut = all_of(it.is_sealed, ascending(it.start, copy.latch, it.edge))
+    # A deletion leaves an empty copy that starts at its latch, so that the fence is remembered.
     is_deleted = all_of(copy.is_fenced, it.is_sealed, equal(copy.start, copy.latch))
     return all_of(
         ascending(it.start, taken, it.written),
@@ -345,6 +351,7 @@ def only_expired_records_are_removed(it: Lifetime) -> Formula:
 
 def each_step_is_one_of_the_abstract_log(is_so: Formula) -> Formula:
     """[REP-10] Each command, sweep, new durable mark or read is a step of the abstract log."""
+    # The caller builds the formula. This function gives it a name and a rule in reports.
     return is_so
 
 
@@ -382,6 +389,7 @@ def a_seal_has_the_true_size_and_time(found: tuple[int, ...], expected: tuple[in
 
 def a_view_never_goes_back(older: int, newer: int) -> Formula:
     """[REP-2] A view's newest segment never goes back, and no head or batch is ahead of it."""
+    # Both arguments are sequence numbers of segments.
     return ascending(older, newer)
 
 
@@ -390,11 +398,13 @@ def a_copy_holds_what_the_primary_wrote(offset: int, serial: int, place: int) ->
 
     The record's own offset also equals that position.
     """
+    # `place` is where the copy has the record, and `serial` is where the primary wrote it.
     return all_of(equal(offset, place), equal(serial, place))
 
 
 def a_step_ends_in_a_state_of_the_assumed_shape(is_so: Formula) -> Formula:
     """[RNG-2] After a step, the state still has the form that the proof assumes before a step."""
+    # This only names the caller's formula, such as "only the last segment is active", for reports.
     return is_so
 
 
@@ -434,6 +444,7 @@ def _is_closed_at(it: Lifetime, edge: int) -> Formula:
         all_of(it.copy_at(each).is_fenced, ascending(it.taken_by(each), edge))
         for each in it.first_replicas
     ]
+    # The primary comes first. Every majority has a closed replica if the others are no majority.
     return any_of(closed[0], negation(_is_majority([*map(negation, closed)])))
 
 

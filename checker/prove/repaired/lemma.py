@@ -133,6 +133,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
     """
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
+    # A bare object in these fields makes the helper fail if it uses one of them.
     unread = ("options", "journal", "durable", *(() if helper.reads_view else ("view",)))
     front = replace(front, **dict.fromkeys(unread, cast("Any", object())))
     made: Mapping[str, Callable[[], object]] = {
@@ -156,6 +157,7 @@ def claim_helper_changes(scene: Scene, front: Frontend, head: Callable[[], objec
 
 def _helper_stub(helper: HelperSpec, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `HelperSpec`
     """Return `front` with any change that `helper` allows, and claim that `given` is valid."""
+    # `made` holds the values of the current path. Numbering the calls gives each its own unknowns.
     made = active_draw().made
     scene = cast("Scene", made["scene"])
     made["calls"] = call = cast("int", made.get("calls", 0)) + 1
@@ -201,6 +203,7 @@ def _seal_summary(
     head: Segment, heard: Collection[FenceAnswer], now: int, plan: tuple[Any, Any]
 ) -> Iterator[Claim]:
     """Yield the claims that a failover seals at the highest end heard, and keeps all replicas."""
+    # Each claim is (the condition to report, its formula). `ascending(a, b)` is a <= b.
     seal, move = plan
     edge, part = head.start_offset + seal.length, invariant.a_seal_has_the_true_size_and_time
     found = edge, seal.byte_size, seal.sealed_at
@@ -254,6 +257,7 @@ def _seal_stub(
 @contextmanager
 def stubbed(stubs: Mapping[str, object]) -> Iterator[None]:
     """Within the block, replace functions of the reference, named like `store.cut`, by stubs."""
+    # A function may be imported into several modules, so find every name that is bound to it.
     places = [
         (vars(module), word, value, stub)
         for name, stub in stubs.items()

@@ -2,6 +2,10 @@
 
 They prove nothing. They check what the other steps assume: that the reference treats thousands of
 segments, and hundreds of ranges or replicas, as it treats a few.
+
+`scene.require(...)` and `scene.conclude(condition, ...)` act as assertions here. `IS_A_STEP` is the
+condition that the abstract log, the specification of the control plane, allows what happened. `ONE`
+is 1, typed so that it can be an offset, a size or a time.
 """
 
 from collections.abc import Mapping
@@ -37,10 +41,12 @@ def _large_view() -> tuple[View, list[SegmentId]]:
     """
     own = [_segment_id(RANGES, seq) for seq in range(SEGMENTS)]
     older = [_segment_id(seq) for seq in range(RANGES)]
+    # The keyspace has 4 keys. Each ancestor has them all, and the buddies have 0 to 2 and 2 to 4.
     parents, keys = tuple(each.range_id for each in older), (ONE - 1, 2 * ONE, 4 * ONE)
     ranges = dict.fromkeys(parents, Range(keys[0], keys[2], keys[2], State.SEALED))
     for n in (0, 1):
         ranges[RangeId(TOPIC, RANGES + n)] = Range(keys[n], keys[n + 1], keys[2], parents=parents)
+    # Segment n starts at the offset n. Its length, its size and both of its times are 1.
     segments = {
         each: Segment(each.range_id, BROKERS, each.seq * ONE, State.SEALED, ONE, ONE, ONE, ONE)
         for each in older + own
@@ -54,6 +60,7 @@ def commands_land(scene: Scene) -> None:
     """Check that commands on a range of many segments change it as the abstract log allows."""
     view, own = _large_view()
     first, new = own[0].range_id, _segment_id(RANGES, SEGMENTS)
+    # The registration at offset 1 overlaps old segments, and the other is at the range's end.
     tried: tuple[commands.Command, ...] = (
         *(commands.RegisterSegment(first, new, BROKERS, at) for at in (ONE, SEGMENTS)),
         *map(commands.DeleteSegment, (own[0], own[1], own[-1])),
@@ -61,6 +68,8 @@ def commands_land(scene: Scene) -> None:
         commands.MergeRanges(first, RangeId(TOPIC, RANGES + 1)),
     )
     for command in tried:
+        # Compare the metadata before and after, with committed ends of 0 and every removal
+        # requested.
         logs = (metadata_of(each, TOPIC) for each in (view, scene.rules.command(view, command)[0]))
         is_step = abstract_log.is_allowed_change(TOPIC, next(logs), next(logs), lambda *_: 0, True)
         scene.conclude(IS_A_STEP, is_step)
@@ -70,9 +79,12 @@ def removals_are_chosen(scene: Scene) -> None:
     """Check that retention keeps what fits, and that the sweep keeps what is listed or new."""
     (view, own), rules = _large_view(), scene.rules
     metadata, part = metadata_of(view, TOPIC), invariant.retention_chooses_only_what_is_over_a_limit
+    # At the time 1 nothing is too old, and a limit of `kept` bytes must spare the last `kept`
+    # segments.
     for kept in (ONE, SEGMENTS // 2):
         chosen = rules.retention_expired(metadata, RetentionPolicy(ONE, kept), ONE)
         scene.conclude(part, False, {*chosen} <= {*own[:-kept]})
+    # The disks also have two unlisted segments, which the sweep's earlier listing did not show.
     stored = [*metadata.segments, *(_segment_id(RANGES + n, SEGMENTS) for n in (0, 1))]
     swept = rules.orphans(metadata, rules.sweepable(view, (), {*metadata.segments}, stored))
     scene.conclude(IS_A_STEP, not swept)
@@ -93,6 +105,7 @@ def ranges_are_kept_apart(scene: Scene) -> None:
     moves = [commands.SetSegmentReplicas(each, BROKERS[::-1]) for each in (ids[0], ids[-1])]
     after = rules.apply_heal_reply(front, moves, apply_command)[0]
     scene.require(all(heads[each] == head for each, head in after.heads.items()))
+    # The ends rise with the range's number, and then fall, so any mix-up makes some mark too high.
     for sign in (1, -1):
         ends = {each.range_id: RANGES + sign * each.range_id.seq for each in ids}
         marks = rules.recover(front, tuple((each, ends[each.range_id]) for each in ids)).durable

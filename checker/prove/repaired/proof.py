@@ -118,6 +118,8 @@ class _StepResults:
 
     def check_path(self, name: str, path: CodePath[tuple[Scene, Exception | None]]) -> None:
         """Check the proof goals of one execution path, and add the outcome to these results."""
+        # A counterexample to the claim False exists exactly if the facts can hold. So such a query
+        # asks whether some valid state takes this path.
         scene, error = path.outcome
         facts = _path_facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
@@ -208,6 +210,7 @@ def prove_step(
     explorer = Explorer(Solver(timeout, hear), SAMPLES)
     judged = _StepResults(ClaimSolver(timeout, hear))
     started, judging, count = time.process_time(), 0.0, 0
+    # A shape is one combination of the step's discrete choices, whatever its integers are.
     shapes, ran, unknown = set(), set[str](), None
 
     def run() -> tuple[Scene, Exception | None]:
@@ -276,6 +279,7 @@ def _counterexample_json(
     """Return a failed proof step as a dict for JSON: its segments, and its unknowns' values."""
     scene: Scene = path.outcome[0]
     values = {name.strip("|"): value_of(name) for name in unknowns_in(formulas)}
+    # Unknowns such as "batch.first" and "batch.last" are shown together, on a line for "batch".
     groups: dict[str, list[str]] = defaultdict(list)
     for name, value in values.items():
         group, _, word = name.partition(".")

@@ -1,4 +1,9 @@
-"""The proof's steps of reads: what a recovery finds, and what a consumer is given."""
+"""The proof's steps of reads: what a recovery finds, and what a consumer is given.
+
+The `Scene` supplies arbitrary inputs under the given names, and collects premises (`assume`) and
+goals (`claim`, `conclude`, `require`). `ascending(a, b, c)` is the formula a <= b <= c. `WHOLE` is
+an active range with all keys, and a `Horizon` is a frontend's newest segment and durable offset.
+"""
 
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -83,6 +88,8 @@ def _any_reader(
         name: Map({each: any_integer(f"{name} of {each.seq}") for each in ranges})
         for name in fields
     }
+    # A reader needs no brokers. Every key hashes to the range's start, so no record is filtered
+    # out.
     options = Options((), position_fun=lambda *_: WHOLE.key_start)
     return Frontend(options, view_with(listed, ranges), **known)
 
@@ -127,12 +134,14 @@ def page_is_read(scene: Scene, call: str) -> None:
     """
     has_head = scene.may("it has an active segment")
     ranges = {OTHER: replace(WHOLE, state=State.SEALED), RANGE: replace(WHOLE, parents=(OTHER,))}
+    # The number counts sealed segments: the range's one segment is either sealed or active.
     own = scene.assume_in_order(scene.listing("view", RANGE, 1 - has_head, has_head=has_head))
     older = scene.assume_in_order(scene.listing("ancestor", OTHER, 1, has_head=False))
     front = _any_reader(ranges, own + older, MARKS)
     if call == "read_history":
         return _claim_read(scene, front, call, has_record=False)
     at, is_full = any_integer("offset"), scene.may("one record fills the page")
+    # The source 0 is the ancestor, and 1 is the range itself.
     cursor = scene.pick("its cursor", START, Cursor(0, at), Cursor(1, at))
     budget = 1 if is_full else any_integer("budget")
     return _claim_read(scene, front, call, cursor, budget, has_record=is_full)

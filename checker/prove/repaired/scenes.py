@@ -3,6 +3,11 @@
 Each method that creates ("draws") an arbitrary symbolic value also assumes what the invariant says
 about it. Each `claim_` method takes a value that a step has produced, and records two proof goals
 ("claims"): the value satisfies the invariant, and it has the same form as the drawn values.
+
+A `Lifetime` is the true history of one segment and its copies. A *latch* is the end at which a copy
+was fenced. `ascending(a, b)` is the formula a <= b, and `draw.integer(name, n)` is an unknown of at
+least n. `record_run(serial, count, offset)` is one value for `count` records: `serial` says where
+the primary wrote them, and `offset` is the one that the first of them carries, if any.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -89,6 +94,8 @@ COPY_KINDS = ("open", "healed", "fenced")
 
 def lifetime_of(segment_id: SegmentId, replicas: int) -> Lifetime:
     """Return a segment's symbolic `Lifetime` before the step. `replicas` is its replica count."""
+    # Each field is an uninterpreted SMT function of the segment's id, so equal ids have equal
+    # histories. `smt_call` applies a boolean one, and `integer_of` an integer one.
     at = segment_id.range_id.seq, segment_id.seq
 
     def copy_at(broker: int) -> BrokerCopy:
@@ -138,6 +145,7 @@ def _to_hashable(value: object) -> object:
 
 
 def _from_hashable(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
+    # A tuple has its original class first, and then its encoded contents.
     if not isinstance(value, tuple):
         return value
     kind, *parts = value
@@ -273,6 +281,8 @@ class Scene:
         count = self.pick(f"{name} lists", *range(self.segments + 1))
         has_head = count > 0 and self.may(f"{name} has an active segment")
         found = self.listing(name, RANGE, count - has_head, on, has_head=has_head)
+        # `NO_SEGMENT` lies below the first id. `newest_seq` uses the unknown "newest" for a lazy
+        # view, so that must equal the last id.
         ids = (NO_SEGMENT, *(each.seq for each, _ in found))
         self.assumed += (ascending(*ids[:2]), equal(unknown(f"{name}.newest"), ids[-1]))
         return found
@@ -304,6 +314,7 @@ class Scene:
 
     def assume_in_order(self, listed: list[Listed]) -> list[Listed]:
         """Assume that a range's listed segments are in order and do not overlap; return them."""
+        # An entry begins with its start and its sealed end, which is None while it is active.
         ends = [at for _, it in listed for at in entry_of(it)[:2] if at is not None]
         self.draw.assume(lambda: all(low <= high for low, high in pairwise(ends)))
         return listed
@@ -408,6 +419,7 @@ class Scene:
         self.require(sent.range_id == sent.segment_id.range_id == RANGE)
         self.require(equal(broker_number(sent.primary), replicas[0]))
         self.require(equal(sent.count, count), equal(symbolic_len(sent.records), count))
+        # The serial numbers show that the records are those of the batch, in order.
         place = 0
         for run in runs_of(sent.records):
             self.require(equal(run.serial, place))
@@ -493,6 +505,8 @@ class Scene:
         for broker, log in logs.items():
             number, new = broker_number(broker), self.claim_well_formed(log)
             is_open = log is not None and log.latch is None
+            # `taken` counts the records stored before the first fence, so only an open copy changes
+            # it.
             taken = new.end - it.start if is_open else it.copy_at(number).taken
             changed.append((number, new._replace(taken=taken)))
 
@@ -516,6 +530,7 @@ class Scene:
             end += run.count
         latch, move = (log.latch.end if log.latch else end), getattr(log, "move", 0)
         self.require(self.has_tails or equal(latch, end), log.fenced or type(log) is Log)
+        # The copy is stored. Its last field, `taken`, is left at 0 for `with_copies` to fill in.
         return BrokerCopy(True, log.start, end, log.fenced, latch, move, 0)
 
     # Changes
@@ -527,6 +542,7 @@ class Scene:
         be any number of those, so one of each kind with arbitrary values represents them all.
         """
         brokers = tuple(unknown(f"other.broker.{place}") for place in range(self.replicas))
+        # `brokers[0]` is arbitrary, so what is proved of its copy holds for every broker's.
         known = brokers[0], old.first_replicas[0], new.first_replicas[0]
         self.assumed += (formula for _, formula in invariant.segment_facts(old, known))
         self.claims += invariant.segment_facts(new, brokers[:1])
@@ -573,6 +589,7 @@ class AnySubset:
         self._ids = {*map(id, among)}
 
     def __contains__(self, broker: Broker) -> bool:
+        # Another symbolic broker may still equal one of ours, which the comparison explores.
         if id(broker) not in self._ids:
             return any(each in self for each in self.among if each == broker)
         name = f"{self.name} {cast('AnyBroker', broker).name}"

@@ -46,6 +46,7 @@ class AnyBroker:
         return self.number > broker_number(other)
 
     def __hash__(self) -> int:
+        # Any two may be equal, so sets and maps have to compare them.
         return 0
 
 
@@ -108,6 +109,7 @@ def newest_segment_seq(metadata: Metadata) -> int:
     """Return the highest segment number in one range's metadata, or `NO_SEGMENT` if it has none."""
     found = NO_SEGMENT
     for each in metadata.segments:
+        # This is max(found, each.seq) as a term, which does not fork the path.
         found = integer_if(ascending(found, each.seq), each.seq, found)
     return found
 
@@ -130,6 +132,7 @@ class AnyMetadata(Metadata):
         name = f"equal {sorted(map(id, pair))}"
         draw = active_draw()
         is_equal = draw.once(name, lambda _: (draw.pick("equal", (False, True)), pair))[0]
+        # All that the proof keeps of equality is that both have the same newest segment.
         scene: Any = draw.made["scene"]
         scene.assumed.append(not is_equal or equal(*map(newest_segment_seq, pair)))
         return is_equal
@@ -189,6 +192,7 @@ class _Consecutive:
         return rest
 
     def __and__(self, mask: int) -> "_Consecutive":
+        # Only a mask of the form 2**n - 1 is the same as a remainder.
         if mask & (mask + 1):
             raise NotSymbolicError("offsets are masked by something other than their low bits")
         return self % (mask + 1)
@@ -196,6 +200,7 @@ class _Consecutive:
     def __lt__(self, bound: int) -> bool:
         if self.first >= bound:
             return False
+        # If the bound falls inside the group, shorten the group to the records below it.
         if self.first + self.run.count > bound:
             if self.run not in self.loop:
                 raise NotSymbolicError("offsets are compared outside the loop over their records")
@@ -252,6 +257,7 @@ class RunList(SymbolicLength):
                     object.__setattr__(piece, "offset", _Consecutive(piece, piece.offset, loop))
                 yield _Consecutive(piece, place + done, loop), piece
                 loop.clear()
+                # A comparison in the caller's loop may have shortened the piece meanwhile.
                 done += piece.count
             place += run.count
 

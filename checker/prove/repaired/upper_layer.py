@@ -2,6 +2,14 @@
 
 Each condition holds of all segments and ranges, however many there are. The steps are those of
 `model/malachi/invariants/abstract_log.py`. One arbitrary frontend and range stand for all.
+
+An `Entry` is a segment as the control plane lists it, and a `Block` is a range with the keys from
+`low` up to `high`. A `Horizon` is the newest segment that the frontend knows, and the offset
+(*mark*) up to which it knows records to be durable.
+
+In formulas, `ascending(a, b)` is a <= b, `implies(p, q, r)` is "if p, then q and r", and `either`
+and `integer_if` are if-then-else. `smt_call` and `integer_of` apply an uninterpreted function,
+which is how a state can have any number of arbitrary segments.
 """
 
 from collections.abc import Callable, Mapping
@@ -178,6 +186,7 @@ def _segment_grows(state: UpperState, old: Past, new: Entry) -> Taken:
 
 def _segment_expires(state: UpperState, old: Past, new: Entry) -> Taken:
     """Return the condition under which a segment may expire, and the state after that."""
+    # If the segment stays listed, it is empty: it starts at its end.
     left = old.entry._replace(is_listed=new.is_listed, start=old.entry.end)
     condition = abstract_log.expires(_as_listing(state), old.entry, new, old.is_covered)
     return condition, _with_segment(state, old._replace(entry=left))
@@ -200,6 +209,7 @@ def _horizon_moves(state: UpperState, it: Past, _: Entry) -> Taken:
     is_committed = all_of(
         it.is_opened, equal(it.entry.range_seq, READ), ascending(new.mark, it.entry.end)
     )
+    # Only a mark that rises comes from this segment.
     source = integer_if(ascending(new.mark, old.mark), state.source, it.entry.seq)
     condition = abstract_log.moves_horizon(old, new, it.entry.seq, is_committed)
     return condition, state._replace(horizon=new, source=source)
@@ -216,6 +226,7 @@ def _consumer_reads(state: UpperState, old: Past, _: Entry) -> Taken:
 def _ranges_are_reshaped(parents: int, state: UpperState, *_: object) -> Taken:
     """Return the condition of a split (one parent) or a merge (two), and the state after it."""
     old = [state.block(unknown(f"parent {n}.seq")) for n in range(parents)]
+    # One parent has two children, and two parents have one.
     new = [_any_block("new_", unknown(f"child {n}.seq")) for n in range(3 - parents)]
     changed = [
         *(it._replace(is_retired=True) for it in old),
@@ -250,6 +261,7 @@ def _topic_is_created(state: UpperState, *_: object) -> Taken:
         return it._replace(entry=it.entry._replace(is_listed=False), **never)  # type: ignore[no-any-return] # its fields are symbolic
 
     def new_block(seq: int) -> Block:
+        # Only the root is made. No range is retired, or has an ancestor.
         return Block(seq, equal(seq, root.seq), False, root.low, root.high, lambda _: False)
 
     after = UpperState(unopened_segment, new_block, state.newest, root.seq + 1, Horizon(0, 0), 0)
@@ -266,6 +278,7 @@ def prove_abstract_step(step: AbstractStep, scene: Scene) -> None:
     state = UpperState(*functions, unknown("next_range"), horizon, unknown("source"))
     scene.example = _take_step(step, _with_one_segment(state))[0]
     scene.assumed, after = _take_step(step, state)
+    # A condition that holds of fresh unknowns holds of all segments and ranges.
     for part in PARTS:
         scene.conclude(part, after, *_new_variables(after, _quantified_types(part), "any")[1])
     if step is _segment_opens:
@@ -289,6 +302,8 @@ def _with_one_segment(state: UpperState) -> UpperState:
     def segment(*names: int) -> Past:
         """Return a segment's past: only `TARGET` can be opened, and none is discarded."""
         is_it = all_of(all_equal(names, TARGET), it.is_opened)
+        # `names` is (range number, segment number). `is_sealed`, `start` and `end` are the
+        # target's.
         entry = Entry(names[0], names[1], all_of(is_it, it.entry.is_listed), *it.entry[3:])
         return it._replace(entry=entry, is_opened=is_it, is_discarded=False)
 
@@ -309,6 +324,7 @@ def _new_variables(state: UpperState, kinds: list[type], name: str) -> tuple[lis
     """Return new unknowns, and for each of `kinds` the segment or range that they identify."""
     numbers, found, places = list[int](), list[Any](), count()
     for kind in kinds:
+        # A segment is identified by its range's number and its own, and a range by one number.
         own = [unknown(f"{name}.{next(places)}") for _ in range(2 if kind is Past else 1)]
         numbers += own
         found.append(state.segment(*own) if kind is Past else state.block(*own))
@@ -345,6 +361,7 @@ def _with_segment(state: UpperState, new: Past) -> UpperState:
 
 
 def _any_entry(prefix: str, *names: int) -> Entry:
+    # `names` is (range number, segment number). Another prefix gives an independent entry.
     flags = (smt_call(prefix + each, *names) for each in ("is_listed", "is_sealed"))
     return Entry(*names, *flags, *(integer_of(prefix + each, *names) for each in ("start", "end")))  # type: ignore[arg-type] # mypy cannot count unpacked arguments
 

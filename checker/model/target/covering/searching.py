@@ -198,6 +198,7 @@ def _report_on_giving_up(attempt: "Attempt", reason: str, depths: Sequence[int] 
     """
     scope, model, limits = attempt.scope, attempt.model, attempt.limits
     try:
+        # Each entry of the priority queue has its sort keys first, and its state last.
         waiting = [state for *_, state in sorted(attempt.search.queue)]
         if (trace := attempt.violation_among(waiting)) is not None:
             return attempt.report(trace)
@@ -253,6 +254,8 @@ class Attempt:
         """
 
     def _node_sets(self) -> Sequence[NodeSets]:
+        # These tables hold each node's states and steps. The shallow ones stop after `depth`
+        # changes.
         system, depth = self.system, self.method.depth
         if depth is None:
             return node_sets(system, self._check_limits)
@@ -273,6 +276,7 @@ class Attempt:
         return None
 
     def _work(self) -> int:
+        # This is the effort that `MOST_SHALLOW_WORK` limits.
         return self._role_calls() + self.search.transitions + self.checker.cases
 
     def run(self) -> Trace | None:

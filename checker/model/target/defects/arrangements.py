@@ -1,4 +1,16 @@
-"""The runs that show the defects. The true roles come through each of them without harm."""
+"""The runs that show the defects. The true roles come through each of them without harm.
+
+`@arranged(**settings)` runs a function on a cluster with the frontends f1 and f2, the coordinators
+c1 and c2, the vnode v1, and by default three brokers. Afterwards the faults end, and liveness is
+checked. The `Stage` delivers all messages in order, and checks safety after each step:
+- `ask(operation, frontend)` waits for the answer, and `begin` does not. `produce(value, frontend)`
+  and `roll(frontend)` are short for an `ask`. The default frontend is f1.
+- `lose=` drops the selected messages, `hold=` delays them until `release()`, and `repeat=` delivers
+  them now and again at `release()`.
+- `tick(node)` fires a timer, at which a frontend retries. `coordinate(n)` gives c1 and the vnodes n
+  ticks. A coordinator acts on the reports that it asked for one tick earlier.
+- `brokers()` returns the replicas of the newest segment, the primary first.
+"""
 
 from malachi_model.checker.model.target.defects.seeding import arranged
 from malachi_model.checker.model.target.playing.liveness import Serve
@@ -75,6 +87,7 @@ def acknowledge_without_one(stage: Stage) -> tuple[Broker, ...]:
 
 def commit(offset: int) -> Commit:
     """Return a commit of the group g in the root range."""
+    # The root has no ancestors, so the cursor's source 0 is the range itself.
     return Commit(Group("g"), ROOT, Cursor(0, Offset(offset)))
 
 
@@ -107,6 +120,8 @@ def repeated_records(stage: Stage) -> None:
 @arranged()
 def late_confirmation(stage: Stage) -> None:
     """A follower's first confirmation arrives again after its second, and a consumer reads."""
+    # `Holds` is a follower's confirmation. Only `other` confirms "b", so its majority depends on
+    # that.
     _, one, other = first_replicas(stage)
     stage.produce("a", repeat=kind("Holds", sender=other))
     stage.produce("b", lose=kind("Replicate", to=one))
@@ -200,6 +215,7 @@ def repeated_refusal(stage: Stage) -> None:
     """A refusal of the last segment arrives again, when the next one has the batch."""
     stage.produce("a")
     stage.roll("f2")
+    # f1 has missed the roll, so it first tries the sealed segment, which replies `Absent`.
     stage.begin(batch("b"), repeat=kind("Absent"), lose=kind("Stored"))
     stage.release()
 
@@ -261,6 +277,8 @@ def two_seals(stage: Stage) -> None:
     """Two nodes close one active segment, and find different ends."""
     stage.begin(batch("a"), lose=kind("Replicate"))
     primary, _, last = stage.brokers()
+    # f2 hears only the empty followers. The coordinator also hears the primary, which has the
+    # record.
     stage.begin(Roll(ROOT), "f2", lose=kind("Fence", to=primary), hold=kind("RecordSeal"))
     stage.coordinate(2, lose=kind("Fence", to=last))
     stage.release()
@@ -274,6 +292,7 @@ def plain_requests(stage: Stage) -> None:
     """Clients produce, read, roll and seal, and nothing fails."""
     stage.produce("a")
     stage.produce("b")
+    # Ask for one record of the two, and then for none, which is invalid.
     stage.ask(Consume(ROOT, START, 1))
     stage.ask(Consume(ROOT, START, 0))
     stage.roll()
@@ -350,6 +369,7 @@ def old_head(stage: Stage) -> None:
 @arranged(segment_max_age_ms=20)
 def idle_head(stage: Stage) -> None:
     """An active segment reaches its age, and nobody asks for a roll."""
+    # The time passes in the liveness phase that follows.
     stage.produce("a")
 
 
@@ -363,14 +383,18 @@ def lost_view(stage: Stage) -> None:
 @arranged()
 def reading_on_limited_links(stage: Stage) -> None:
     """A consume needs more than one tick to pass the records of the other half of a split."""
+    # These are twice as many records as a limited link carries messages in a tick. They share a
+    # key, so a consumer of the other half has to pass them all.
     stage.ask(Produce(TOPIC, batch("a").records * 2 * LEAST_CAPACITY))
     stage.ask(SplitRange(ROOT))
+    # The liveness phase, with the seed 0, does the reading.
     stage.end_faults(Serve(0, (TOPIC,), busy_rounds=0, limits_links=True))
 
 
 @arranged()
 def no_faults(stage: Stage) -> None:
     """Clients produce for some rounds, and nothing fails."""
+    # The run is only a liveness phase, with the seed 0.
     stage.end_faults(Serve(0, (TOPIC,), busy_rounds=3))
 
 
@@ -425,6 +449,8 @@ def late_removals(stage: Stage) -> None:
     """Two copies move away and come back, and then the orders to remove them arrive."""
     stage.produce("a")
     stage.roll()
+    # Each suspicion moves a copy to the one broker outside the replica set, which from the second
+    # round on is the previous suspect.
     for broker in stage.brokers():
         stage.coordinate(6, suspects=[broker], hold=kind("Remove"))
     stage.release()

@@ -1,6 +1,12 @@
 """The runs about replication, batches with many keys, brief views and cursors.
 
 Unlike those of `arrangements`, they need revision 2.
+
+A request goes to the frontend f1, unless "f2" is given. `stage.ask` waits for its answer, and
+`stage.begin` does not. Messages selected by `hold=` arrive only at `stage.release()`, and a `tick`
+makes a frontend retry. `Consume(range, cursor, 10)` asks for up to ten records, and `commit(n)`
+commits the offset n. A brief view has only a range's first and last segment, and one that was asked
+for.
 """
 
 from malachi_model.checker.model.target.defects.arrangements import (
@@ -114,6 +120,7 @@ def consume_with_an_overtaken_view(stage: Stage) -> None:
     stage.begin(READ_ALL, hold=kind("View"))
     _seal_segments(stage, LOWER_KEY)
     stage.produce("b", "f2")
+    # Two ticks of the coordinator let the sealed segment expire.
     stage.coordinate(2)
     stage.tick("f1", hold=kind("Read"))
     stage.release()
@@ -139,6 +146,8 @@ def end_of_a_merged_range(stage: Stage) -> None:
 @arranged()
 def quiet_half(stage: Stage) -> None:
     """A consume needs longer than its timeout to pass the records of the other half of a split."""
+    # A limited link carries `LEAST_CAPACITY` messages in a tick. All records share a key, and so
+    # fall into one half. The reading happens in the liveness phase (`Serve`, with the seed 0).
     count = 2 * LEAST_CAPACITY * stage.network.layout.settings.timeout
     stage.ask(Produce(TOPIC, batch("a").records * count))
     stage.ask(SplitRange(ROOT))

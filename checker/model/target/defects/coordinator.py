@@ -1,4 +1,12 @@
-"""Defects of the coordinator."""
+"""Defects of the coordinator.
+
+`@seeded(number, event, run, invariant)` registers a function as the defect T<number>. It replaces
+the coordinator's step at that kind of event, unless it returns None, and must break the invariant
+in that scripted run. A step returns the new state and the messages to send.
+
+Most defects call the correct `coordinator.step` on a falsified state. `misconfigured` overrides
+settings for one step, `without` drops some of its messages, and `with_messages` rewrites them.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -32,12 +40,14 @@ seeded = seeder("coordinator")
 
 def _seal_at(node: Coordinator, fenced: m.Fenced) -> Stepped:
     """End a closing with a seal at one replica's end."""
+    # A coordinator wants no reply, so the request id is None. `routed` addresses the topic's vnode.
     seal = m.RecordSeal(None, fenced.segment_id, fenced.end, fenced.size)
     closings = node.closings.delete(fenced.segment_id)
     return replace(node, closings=closings), (routed(node.settings, node.ring, seal),)
 
 
 def _lists(segment: Segment, broker: str) -> bool:
+    # A segment "lists" the brokers of its replica set.
     return any(disk.broker == broker for disk in segment.replicas)
 
 
@@ -58,6 +68,7 @@ def seal_without_a_write_back(node: Coordinator, event: Delivery[m.Fenced]) -> S
     fenced = event.message
     if fenced.segment_id not in node.closings:
         return None
+    # `heard.ends` has the end of each replica that has replied to the fence, including this one.
     heard = closing.hear(node.closings[fenced.segment_id], fenced)
     if len(heard.ends) < heard.segment.majority or fenced.end < max(heard.ends.values()):
         return None
@@ -83,6 +94,8 @@ def every_head_is_closed(node: Coordinator, event: Tick) -> Stepped:
 def move_lists_an_unfilled_copy(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator adds a new copy to the replica set before that copy is complete."""
     after, sends = coordinator.step(node, event)
+    # Pretend that each copy which this tick asks for has already arrived, marked for the segment's
+    # next move. A second tick on those inventories gives the premature moves.
     inventories = node.inventories
     for _, message in sends:
         if isinstance(message, m.SendTail) and (seal := message.segment.seal) is not None:
@@ -98,12 +111,14 @@ def move_lists_an_unfilled_copy(node: Coordinator, event: Tick) -> Stepped:
 @seeded(66, Tick, runs.sealed_segment_loses_a_disk, liveness.healing_finishes)
 def healing_is_left_out(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator fills no copy of a sealed segment."""
+    # `SendTail` is the request that one store send another the records that it lacks.
     return without(coordinator.step(node, event), lambda message: isinstance(message, m.SendTail))
 
 
 @seeded(111, Tick, operator_runs.move_from_the_last_copy, liveness.healing_finishes)
 def unlisted_copy_is_no_source(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator heals only from listed copies, even if none of them is complete."""
+    # A `SendTail` is addressed to the source, so drop those that go outside the replica set.
     after, sends = coordinator.step(node, event)
     return after, tuple(
         m.Send(to, message)
@@ -122,6 +137,7 @@ def retired_broker_keeps_its_copies(node: Coordinator, event: Delivery[m.Members
 @seeded(113, Tick, operator_runs.lost_transfer, liveness.healing_finishes)
 def lost_transfer_is_not_repeated(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A coordinator waits for ever for a copy that it has asked for once."""
+    # `healing_patience` is the number of ticks before a retry.
     return misconfigured(coordinator.step, node, event, {"healing_patience": 1 << 30})
 
 
@@ -139,6 +155,8 @@ def move_ignores_an_unknown_rack(node: Coordinator, event: Tick) -> Stepped | No
     unknown = sorted(disk for disk in listed if disk.broker not in known)
     if not unknown:
         return None
+    # The correct step moves nothing while a replica's broker is unknown. As one of the cluster's
+    # first disks it counts as known, though without a rack.
     disks = (*node.settings.first_disks, *unknown)
     return misconfigured(coordinator.step, node, event, {"first_disks": disks})
 
@@ -155,6 +173,8 @@ def move_goes_to_an_unknown_broker(node: Coordinator, event: Tick) -> Stepped | 
     unknown = sorted(it.disk for broker, it in node.inventories.items() if broker not in known)
     if not unknown:
         return None
+    # As one of the cluster's first disks, the stranger may get copies. It would also be asked for
+    # its inventory, which is no part of this defect, so that `ListCopies` is dropped.
     disks = (*node.settings.first_disks, *unknown)
     after, sends = misconfigured(coordinator.step, node, event, {"first_disks": disks})
     return after, tuple(
@@ -173,6 +193,7 @@ def age_counts_from_the_opening(node: Coordinator, event: Tick) -> Stepped:
         seal = segment.seal and replace(segment.seal, sealed_at=segment.opened_at)
         return replace(segment, seal=seal)
 
+    # Take the correct tick, and add the expiries of a tick that sees backdated seals.
     views = Map((name, with_segments(topic, older)) for name, topic in node.views.items())
     hasty = coordinator.step(replace(node, views=views), event)[1]
     after, sends = coordinator.step(node, event)
@@ -190,6 +211,7 @@ def retention_is_left_out(node: Coordinator, event: Tick) -> Stepped:
 def sweep_deletes_without_a_view(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-51] The sweep takes a copy for an orphan if no view of its topic has arrived."""
     after, sends = coordinator.step(node, event)
+    # `Remove(id, None)` says that the segment has expired, so the store deletes it unconditionally.
     removals = [
         m.Send(broker, m.Remove(segment_id, None))
         for broker in sorted(node.inventories)
@@ -204,6 +226,7 @@ def moved_copy_is_not_swept(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-51] The sweep deletes expired copies, but not those that have moved away."""
 
     def is_of_a_move(message: m.Message) -> bool:
+        # The `Remove` of an expired copy has no count of moves.
         return isinstance(message, m.Remove) and message.moves is not None
 
     return without(coordinator.step(node, event), is_of_a_move)
@@ -244,6 +267,7 @@ def reports_are_not_renewed(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-49] A coordinator has no listed copy confirmed after a move, so the sweep waits."""
 
     def is_a_confirmation(message: m.Message) -> bool:
+        # To confirm a copy, healing sends it an empty tail: one that starts at or above the seal.
         if not isinstance(message, m.SendTail) or (seal := message.segment.seal) is None:
             return False
         is_empty = message.segment.start < seal.end <= message.start
@@ -255,6 +279,8 @@ def reports_are_not_renewed(node: Coordinator, event: Tick) -> Stepped:
 @seeded(117, Tick, operator_runs.undefined_policy, listings.no_record_expires_before_its_time)
 def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-50] A topic whose policy is not defined gets the retention of the default policy."""
+    # The correct step keeps everything under an undefined policy. So define each policy name in
+    # use: `policy_of` gives the default policy for an undefined one.
     policies = Map(
         (listed.policy, node.settings.policy_of(topic))
         for topic in node.views.values()
@@ -274,6 +300,7 @@ def undefined_policy_expires_records(node: Coordinator, event: Tick) -> Stepped:
 @seeded(124, Tick, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
 def expiry_names_no_limits(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-50] A coordinator does not say by which limits it lets segments expire."""
+    # Without the limits, the vnode cannot see that the topic's policy has changed meanwhile.
     stepped = coordinator.step(node, event)
     return with_messages(stepped, m.Expire, lambda expiry: m.Expire(expiry.segment_id))
 
@@ -284,6 +311,8 @@ def expiry_names_no_limits(node: Coordinator, event: Tick) -> Stepped:
 @seeded(125, Tick, load_runs.busy_healing, liveness.healing_finishes)
 def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A lost transfer counts as under way for as long as later ones keep arriving."""
+    # The correct step restarts a transfer's timeout only if a transfer at least as old has arrived,
+    # behind which it may be queued. With all ages set to 0, every arrival passes that test.
     ageless = Map(
         (broker, Map((segment_id, replace(it, age=0)) for segment_id, it in transfers.items()))
         for broker, transfers in node.transfers.items()
@@ -295,6 +324,8 @@ def any_arrival_renews_a_transfer(node: Coordinator, event: Tick) -> Stepped:
 def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] A lost transfer is tried again only when no new segment waits for the window."""
 
+    # After a timeout, `ticks_left` keeps falling below 0, and the correct step prefers the
+    # transfers that have waited longest. Here it never gets below 0.
     def without_waiting(transfer: Transfer) -> Transfer:
         # As the oldest transfer with one tick left, it runs out anew at each tick.
         return transfer if transfer.ticks_left > 0 else replace(transfer, ticks_left=1, age=1 << 30)
@@ -309,6 +340,8 @@ def retry_stays_behind_new_transfers(node: Coordinator, event: Tick) -> Stepped:
 @seeded(140, Tick, load_runs.healing_beside_a_busy_topic, liveness.healing_finishes)
 def untried_copy_stays_behind(node: Coordinator, event: Tick) -> Stepped:
     """[TGT-65] The ticks for which a copy has waited count only after its first try."""
+    # A copy that waits for its first try is a transfer with 0 tries, which counts the ticks of
+    # waiting. Dropping those before each tick resets the count.
     tried = Map(
         (broker, Map((segment_id, it) for segment_id, it in transfers.items() if it.tries > 0))
         for broker, transfers in node.transfers.items()
@@ -319,5 +352,7 @@ def untried_copy_stays_behind(node: Coordinator, event: Tick) -> Stepped:
 @seeded(143, m.Moved, load_runs.vnode_joins_during_a_grace_period, liveness.healing_finishes)
 def new_vnode_hears_of_no_suspects(node: Coordinator, event: Delivery[m.Moved]) -> Stepped:
     """[TGT-46] A coordinator's first question to a new vnode passes for a tick without suspects."""
+    # The rebuilt question lacks the flag `is_between_ticks`, so the vnode restarts all grace
+    # periods.
     stepped = coordinator.step(node, event)
     return with_messages(stepped, m.ListTopics, lambda question: m.ListTopics(question.ring))

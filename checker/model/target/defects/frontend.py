@@ -1,4 +1,13 @@
-"""Defects of the frontend."""
+"""Defects of the frontend.
+
+The arguments of `@seeded` are the defect's number, the events at which it replaces the correct
+`frontend.step`, a scripted run that shows it, and the invariant that breaks there. A defect returns
+the new state and the messages to send, or None to leave the event to the correct step.
+
+A *job* is a request in progress, and a *view* is a topic's metadata as a vnode has sent it. For a
+produce, `job.segment` is the one segment that may have the batch. Setting it to None makes the
+frontend believe that the batch is stored nowhere.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -58,6 +67,7 @@ def repeated_request_is_served_again(node: Frontend, event: Delivery[m.Request])
     """[TGT-35] A frontend forgets a request when it has replied it."""
     if event.message.request in node.jobs:
         return None
+    # `taken` has each client's latest request number, by which the frontend detects duplicates.
     others = Map(pair for pair in node.taken.items() if pair[0] != event.message.request.client)
     return frontend.step(replace(node, taken=others), event)
 
@@ -86,6 +96,7 @@ def wrong_argument_is_accepted(node: Frontend, event: Delivery[m.Request]) -> St
 @seeded(24, m.Moved, runs.stale_ring, liveness.every_valid_request_succeeds)
 def ring_stays_stale(node: Frontend, _event: Delivery[m.Moved]) -> Stepped:
     """[TGT-20] A frontend does not learn of a vnode that has joined."""
+    # Ignore the redirect `Moved`, which carries the new ring.
     return node, ()
 
 
@@ -100,6 +111,7 @@ def ring_stays_stale(node: Frontend, _event: Delivery[m.Moved]) -> Stepped:
 )
 def closed_is_taken_for_absent(node: Frontend, event: Delivery[m.Closed]) -> Stepped | None:
     """[TGT-39] A frontend sends a batch to the next segment though the last may have it."""
+    # `Closed` leaves open whether the segment has the batch. `Absent` says that it does not.
     absent = m.Absent(event.message.request, event.message.segment_id)
     if _job_of(node, absent, m.Produce) is None:
         return None
@@ -112,6 +124,7 @@ def late_absent_frees_a_batch(node: Frontend, event: Delivery[m.Absent]) -> Step
     job = _job_of(node, event.message, m.Produce)
     if job is None or job.segment is None:
         return None
+    # Relabel the reply with the job's current segment, so that the check always passes.
     return frontend.step(node, replace(event, message=m.Absent(job.request, job.segment.id)))
 
 
@@ -131,6 +144,7 @@ def sent_batch_is_refused(node: Frontend, event: Delivery[m.Decided]) -> Stepped
     job = _job_of(node, event.message, m.Produce)
     if job is None:
         return None
+    # The correct step ignores the vnode's refusal (`Decided`) while the job has a segment.
     unsent = node.jobs.set(job.request, replace(job, segment=None))
     return frontend.step(replace(node, jobs=unsent), event)
 
@@ -141,6 +155,7 @@ def sent_batch_is_refused(node: Frontend, event: Delivery[m.Decided]) -> Stepped
 @seeded(29, m.Fenced, runs.roll_at_a_short_copy, copies.no_acknowledged_record_lies_above_a_seal)
 def roll_seals_after_one_fence(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
     """[TGT-18] A frontend seals an active segment where the first replica that replies ends."""
+    # Pretend that every replica has reported this same end, which makes a majority at once.
     fenced, jobs = event.message, node.jobs
     for job in node.jobs.values():
         if job.closing is not None and job.closing.segment.id == fenced.segment_id:
@@ -156,6 +171,7 @@ def roll_is_confirmed_before_the_seal(node: Frontend, event: Delivery[m.View]) -
     after, sends = (node, ()) if job is None else frontend.step(node, event)
     if job is None or job.request not in after.jobs:
         return None
+    # The correct step has kept the job, to wait for the seal. End it now instead.
     confirmation = m.Send(job.request.client, m.Response(job.request, Ok()))
     return replace(after, jobs=after.jobs.delete(job.request)), (*sends, confirmation)
 
@@ -174,6 +190,7 @@ def consume_uses_a_cached_view(node: Frontend, event: Delivery[m.Request]) -> St
     request, consume = event.message.request, event.message.operation
     if not isinstance(consume, m.Consume) or consume.range_id.topic not in node.views:
         return None
+    # Begin the job, drop its `Fetch`, and deliver the cached view as if it were the reply.
     begun, _ = frontend.step(node, event)
     if request in node.jobs or request not in begun.jobs:
         return None
@@ -188,6 +205,7 @@ def cursor_leaves_an_open_ancestor(node: Frontend, event: Delivery[m.View]) -> S
     if _job_of(node, event.message, m.Consume) is None:
         return None
 
+    # Hide the active segment (`head`) of each retired range, as if it had never been opened.
     def without_head(range_id: RangeId, log: Log) -> Log:
         is_kept = log.head is None or topic.is_active(range_id)
         if is_kept:
@@ -203,6 +221,7 @@ def suspected_segment_is_skipped(node: Frontend, event: Delivery[m.View]) -> Ste
     if _job_of(node, event.message, m.Consume) is None:
         return None
 
+    # Make that segment look expired, so that the consumer is told of a gap.
     def without_oldest(_range_id: RangeId, log: Log) -> Log:
         for oldest in log.segments[:1]:
             if oldest.seal is not None and oldest.primary.broker in node.suspects:
@@ -228,6 +247,7 @@ def skip_is_not_reported(node: Frontend, event: Delivery[m.View | m.Served]) -> 
 @seeded(35, Tick, runs.reading_on_limited_links, liveness.repeated_consumes_make_progress)
 def consume_begins_again_at_each_tick(node: Frontend, event: Tick) -> Stepped:
     """[TGT-42] At a tick, a consume forgets the records that its cursor has passed."""
+    # `job.page` holds the cursor so far. Without it, the job starts at the client's cursor.
     jobs = Map((request, replace(job, page=None)) for request, job in node.jobs.items())
     return frontend.step(replace(node, jobs=jobs), event)
 
@@ -239,6 +259,7 @@ def consume_times_out_despite_progress(node: Frontend, event: Delivery[m.Served]
     after, sends = frontend.step(node, event)
     if job is None or job.request not in after.jobs:
         return None
+    # The correct step resets `ticks` to 0 when the cursor moves. Undo that.
     return _with_job(after, replace(after.jobs[job.request], ticks=job.ticks)), sends
 
 
@@ -254,6 +275,8 @@ def omitted_segment_is_passed(node: Frontend, event: Delivery[m.Served]) -> Step
     job = _job_of(after, event.message, m.Consume)
     if job is None or job.page is None or job.view is None:
         return None
+    # At a gap, the correct step sends a `Fetch` for the segment at the cursor. Instead, jump to the
+    # end of the sealed segments (`edge`) of the range or ancestor that the cursor is in.
     for _, message in sends:
         if isinstance(message, m.Fetch) and message.place is not None:
             range_id, index = message.place.range_id, message.place.cursor.source
@@ -284,6 +307,7 @@ def wild_cursor_is_committed(node: Frontend, event: Delivery[m.View]) -> Stepped
     job = _job_of(node, event.message, m.Commit)
     if job is None or job.is_checked:
         return None
+    # A `Moved` makes a job ask the vnode again, and a commit marked as checked is then forwarded.
     unchecked = _with_job(node, replace(job, is_checked=True))
     return frontend.hear_reply(unchecked, m.Moved(job.request, node.joined))
 
@@ -300,6 +324,7 @@ def late_view_refuses_a_consume(node: Frontend, event: Delivery[m.View]) -> Step
     if job is None or job.page is None:
         return None
     assert isinstance(job.operation, m.Consume)
+    # The correct step refuses only the client's own cursor, so pass the moved one off as that.
     as_asked = replace(job, operation=replace(job.operation, cursor=job.page.cursor))
     after, sends = frontend.step(_with_job(node, as_asked), event)
     refusal = m.Send(job.request.client, m.Response(job.request, consuming.BEYOND_THE_END))
@@ -349,6 +374,7 @@ def batch_follows_its_first_key(node: Frontend, event: Delivery[m.View]) -> Step
     job = _job_of(node, event.message, m.Produce)
     if job is None or not _would_divide(job, event.message.topic):
         return None
+    # Calling `proceed` directly skips the division into parts, and it routes by the first key.
     wait = frontend.proceed(node, job, event.message.topic)
     if not isinstance(wait, Wait) or wait.to_vnode is not None:
         return None
@@ -377,6 +403,7 @@ def first_part_ends_a_batch(node: Frontend, event: Delivery[m.Stored]) -> Steppe
     job = _job_of(node, event.message, m.Produce)
     if job is None or job.batch is None:
         return None
+    # The client is answered when the last job of its batch ends, so forget the other parts' jobs.
     others = Map(pair for pair in node.jobs.items() if pair[1].batch != job.batch)
     return frontend.step(_with_job(replace(node, jobs=others), job), event)
 
@@ -468,6 +495,7 @@ def health_ignores_a_short_copy(node: Frontend, event: Delivery[m.Inventory] | T
 )
 def health_trusts_an_old_report(node: Frontend, event: Delivery[m.Inventory]) -> Stepped | None:
     """[TGT-64] A check of health counts an inventory that answers an earlier request."""
+    # Only health checks have a `survey`. Readdress the stale inventory to one that is in progress.
     checks = [job.request for job in node.jobs.values() if job.survey is not None]
     if not checks or event.message.request in checks:
         return None
@@ -479,6 +507,7 @@ def health_trusts_an_old_report(node: Frontend, event: Delivery[m.Inventory]) ->
 )
 def health_misses_a_new_vnode(node: Frontend, event: Delivery[m.Audited]) -> Stepped:
     """[TGT-64] A check of health asks only the vnodes of the first ring."""
+    # The check learns of further vnodes only from the ring in each reply.
     return frontend.hear_reply(node, replace(event.message, ring=node.settings.first_ring))
 
 
@@ -509,6 +538,7 @@ def producers_hide_their_age(node: Frontend, event: Delivery[m.ToFrontend] | Tic
 @seeded(135, m.Fenced, load_runs.scattered_crowd, liveness.every_valid_request_succeeds)
 def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
     """[TGT-38] A produce that has waited long asks for the next segment only after the seal."""
+    # The correct step sends this `OpenSegment` right behind the seal, which saves a round trip.
     return without(frontend.step(node, event), lambda message: isinstance(message, m.OpenSegment))
 
 

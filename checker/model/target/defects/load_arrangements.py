@@ -1,4 +1,17 @@
-"""The runs about policies, racks and load. Most of their work is in the liveness phase."""
+"""The runs about policies, racks and load. Most of their work is in the liveness phase.
+
+So a function's body often only prepares the cluster, and the flags of the plan in
+`@arranged(plan, **settings)` cause what its docstring describes:
+- `heals_under_load`: a copy is damaged, and must be healed while producers keep writing.
+- `serves_a_crowd`: producers compete for one range, and none may time out.
+- `adds_a_vnode`: a vnode joins late in a broker's grace period.
+- `retires_brokers`: an operator retires every live broker that the cluster lets go.
+- `suspects_a_live_broker`: some nodes keep a false suspicion, and the cluster must come to rest.
+
+Stopping c2 leaves c1 as the only coordinator. `racks="aabc"` gives the racks of b1 to b4, and
+`BIND` binds the topic to the policy `BIND.policy`. `Policy("rack", 3)` demands three racks for each
+segment, and `Policy("rack")` only prefers different ones.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -27,6 +40,7 @@ def paused_coordinator(stage: Stage) -> None:
     """A coordinator reads a topic and pauses, while the topic gets a policy that keeps all."""
     stage.produce("a")
     stage.roll()
+    # The first tick fetches a view, and the second acts on it two hours later.
     stage.tick("c1")
     stage.ask(BIND)
     stage.do(Elapse(2 * HOUR_MS))

@@ -1,6 +1,15 @@
 """The runs in which disks and brokers come and go, beside a proposal, a move or a check of health.
 
 Unlike those of `arrangements`, they need revision 2.
+
+`stage.coordinate(n, suspects)` gives the coordinator c1 and the vnodes n ticks. `stage.ask` waits
+for its answer, unlike `stage.begin`. Messages selected by `hold=`, and duplicates of those selected
+by `repeat=`, arrive at `stage.release()`. A liveness phase follows each run.
+
+In `@arranged`, `racks` has a letter for each broker's rack, `newcomers` counts stores that have yet
+to join, and `grace` is the ticks for which a suspected broker keeps its copies. A *proposal* is a
+new segment whose disks have yet to answer a `Probe` with `Present`. A `Tail` brings a short copy
+its missing records.
 """
 
 from malachi_model.checker.model.target.defects.arrangements import (
@@ -50,6 +59,7 @@ def _seal_a_record(stage: Stage) -> list[Broker]:
 
 
 def _spare(stage: Stage) -> Broker:
+    # The spare is a broker outside the newest segment's replica set.
     return min(set(stage.network.layout.brokers) - set(stage.brokers()))
 
 
@@ -116,6 +126,7 @@ def failover_loses_a_large_tail(stage: Stage) -> None:
 @arranged(brokers=4)
 def move_from_the_last_copy(stage: Stage) -> None:
     """A move lists a spare that was just lost, instead of the only complete copy."""
+    # The primary and one follower have the record, and the third replica stays short throughout.
     primary, follower, short = acknowledge_without_one(stage)
     stage.roll(lose=kind("Fence", to=short))
     stage.coordinate(4, [primary], lose=kind("Tail", to=short), hold=kind("MoveReplica"))
@@ -130,6 +141,7 @@ def sweep_with_old_reports(stage: Stage) -> None:
     """A spare and a replica report complete copies, and lose them before a move lists the spare."""
     primary, follower, _ = _seal_a_record(stage)
     stage.coordinate(3, [primary])
+    # The stores report at once, but all messages to the vnode wait, among them the move.
     stage.tick("c1", suspects=[primary], hold=kind(None, to="v1"))
     stage.do(LoseDisk(_spare(stage)))
     stage.do(LoseDisk(follower))
@@ -255,6 +267,7 @@ def inventory_before_the_membership(stage: Stage) -> None:
     question = kind("ListCopies", to=ADD_BROKER.disk.broker)
     stage.coordinate(2, hold=question)
     stage.do(Restart("c1"))
+    # Each duplicate of the old question brings an inventory, while the news of the broker is lost.
     for _ in range(3):
         stage.release(repeat=question)
         stage.tick("c1", lose=kind("Members"))

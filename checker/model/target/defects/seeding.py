@@ -61,6 +61,8 @@ class Arrangement:
             self.arrange(stage)
         # A stored patch may be one of a revision that guarantees less than the plan demands.
         plan = LIGHT_LOAD if demand_beyond(stage.truth.terms, self.plan) else self.plan
+        # A `Serve` is a liveness phase. Without `demands_causes`, it tolerates needless but
+        # harmless work.
         return [
             replace(line, demands_causes=False) if isinstance(line, Serve) else line
             for line in (*stage.script, plan)
@@ -129,6 +131,7 @@ SEEDED: list[TargetDefect] = []
 def seeder(role: Role) -> Callable[..., Callable[[Mistake], Mistake]]:
     """Return the decorator that registers the mistakes of a role."""
 
+    # The arguments become the fields of a `TargetDefect`. `caught_by` is an invariant's function.
     def seeded(
         number: int, trigger: object, shown_in: Arrangement, caught_by: Callable[..., object]
     ) -> Callable[[Mistake], Mistake]:

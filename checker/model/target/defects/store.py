@@ -1,4 +1,13 @@
-"""Defects of the store."""
+"""Defects of the store.
+
+In `@seeded(5, m.Append, run, invariant)`, the defect T05 handles each `Append` in place of the
+correct `store.step`, and `invariant` must break in the scripted `run`. The result is the new state
+and the messages to send. None means that the store behaves correctly this time.
+
+A copy's `span` has its records, each with its request id. A primary keeps a *lead* for each open
+copy: the end that each follower has confirmed (`held`), the end of what is on its way there
+(`sent`), and the replies that wait for a majority (`waiters`).
+"""
 
 from dataclasses import replace
 
@@ -47,6 +56,7 @@ def blank_store_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
     lost = _listed_predecessor(node, segment)
     if lost is None:
         return None
+    # Report an empty copy: it ends at the segment's start, and has 0 bytes.
     return node, (m.Send(event.sender, m.Fenced(segment.id, lost, segment.start, 0)),)
 
 
@@ -62,6 +72,7 @@ def blank_disk_has_an_old_id(node: Store, event: Start) -> Stepped:
 )
 def restart_fences_nothing(node: Store, _event: Start) -> Stepped | None:
     """[TGT-2] A store that restarts leaves its copies open."""
+    # A blank disk still needs the correct step, which formats it.
     return None if node.disk.id == store.BLANK else (node, ())
 
 
@@ -147,6 +158,8 @@ def blank_follower_confirms(node: Store, event: Delivery[m.Replicate]) -> Steppe
     lost = _listed_predecessor(node, event.message.segment)
     if lost is None or event.message.span.start > event.message.segment.start:
         return None
+    # Take the correct step under the lost disk's identity. Records that start later were left out
+    # above, since they would leave a gap in an empty copy.
     after, sends = store.step(replace(node, disk=lost), event)
     return replace(after, disk=node.disk), sends
 
@@ -158,6 +171,7 @@ def follower_ignores_offsets(node: Store, event: Delivery[m.Replicate]) -> Stepp
     copy = node.copies.get(message.segment.id)
     if copy is None:
         return None
+    # Relabel the records as starting at the copy's end, so that all of them seem new.
     shifted = replace(message, span=replace(message.span, start=copy.span.end))
     return store.step(node, replace(event, message=shifted))
 
@@ -171,6 +185,8 @@ def late_confirmation_counts(node: Store, event: Delivery[m.Holds]) -> Stepped |
     lead = node.leads.get(holds.segment.id)
     if lead is None:
         return None
+    # The correct step takes the maximum of the known end and the new one, so overwrite the known
+    # one.
     lowered = replace(lead, held=lead.held.set(holds.disk, holds.end))
     return store.step(replace(node, leads=node.leads.set(holds.segment.id, lowered)), event)
 
@@ -189,6 +205,7 @@ def each_batch_sends_all_again(node: Store, event: Delivery[m.Append]) -> Steppe
 @seeded(73, Tick, client_runs.lagging_follower, liveness.each_copy_of_a_head_catches_up)
 def follower_is_not_reminded(node: Store, _event: Tick) -> Stepped:
     """[TGT-52] The primary waits for ever for the confirmation of records that were lost."""
+    # The correct tick sends heartbeats, whose replies reveal the loss. This one does nothing.
     return node, ()
 
 
@@ -202,12 +219,15 @@ def parts_share_an_id(node: Store, event: Delivery[m.Append]) -> Stepped | None:
     """[TGT-61] The primary takes a part of a batch for a repeat of another part."""
 
     def batch_of(part: RequestId) -> RequestId:
+        # A part's id is that of its batch, with `PART_MARK` and a range number after the client's
+        # name.
         return RequestId(part.client.partition(PART_MARK)[0], part.number)
 
     request, segment_id = event.message.request, event.message.segment.id
     copy = node.copies.get(segment_id)
     if copy is None or request in copy.span.requests:
         return None
+    # For this one step, label the stored parts of the same batch with the arriving part's id.
     renamed = tuple(
         request if batch_of(it) == batch_of(request) else it for it in copy.span.requests
     )
@@ -228,6 +248,7 @@ def damaged_copy_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
     copy = node.copies.get(segment.id)
     if copy is None or copy.status is not m.Status.DAMAGED or node.disk not in segment.replicas:
         return None
+    # Damage has emptied the copy, so it reports the segment's start as its end, and 0 bytes.
     return node, (m.Send(event.sender, m.Fenced(segment.id, node.disk, copy.span.end, 0)),)
 
 
@@ -235,6 +256,7 @@ def damaged_copy_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
 def deleted_copy_forgets_its_fence(node: Store, event: Delivery[m.Remove]) -> Stepped:
     """[TGT-14] A store keeps no trace of a copy that it has deleted."""
     after, sends = store.step(node, event)
+    # There are two traces: a tombstone with the status REMOVED, and each range's mark of expiry.
     kept = Map(pair for pair in after.copies.items() if pair[1].status is not m.Status.REMOVED)
     return replace(after, copies=kept, expired=Map()), sends
 
@@ -245,6 +267,7 @@ def late_remove_is_obeyed(node: Store, event: Delivery[m.Remove]) -> Stepped | N
     copy = node.copies.get(event.message.segment_id)
     if copy is None or event.message.moves is None:
         return None
+    # The correct step ignores an order whose count of moves is below the copy's. Make them equal.
     return store.step(node, replace(event, message=replace(event.message, moves=copy.move)))
 
 
@@ -256,6 +279,8 @@ def late_remove_is_obeyed(node: Store, event: Delivery[m.Remove]) -> Stepped | N
 )
 def late_order_lowers_the_watermark(node: Store, event: Delivery[m.Remove]) -> Stepped | None:
     """[TGT-53] A store remembers the latest expiry that it is told of, and not the highest."""
+    # An order without `moves` announces an expiry. `expired` has, for each range, the segment
+    # number below which all have expired. With that reset to 0, even an old order seems new.
     if event.message.moves is not None:
         return None
     forgotten = node.expired.set(event.message.segment_id.range_id, 0)
@@ -287,6 +312,7 @@ def primary_serves_a_minority(node: Store, event: Delivery[m.Read]) -> Stepped |
     copy = node.copies.get(segment.id)
     if copy is None:
         return None
+    # Pretend that every replica has confirmed the whole copy, and keep only that step's messages.
     lead = store.Lead(Map((disk, copy.span.end) for disk in segment.replicas))
     return node, store.step(replace(node, leads=Map({segment.id: lead})), event)[1]
 
@@ -312,6 +338,7 @@ def one_record_too_many(node: Store, event: Delivery[m.Read]) -> Stepped:
 @seeded(19, m.Locate, runs.search_at_a_short_copy, answers.a_producer_is_told_where_its_records_are)
 def short_copy_denies_a_batch(node: Store, event: Delivery[m.Locate]) -> Stepped:
     """[TGT-16] A short copy says that a batch is absent from a sealed segment."""
+    # The correct step sends nothing if the copy is short. Send `Absent` in place of that silence.
     absent = m.Absent(event.message.request, event.message.segment.id)
     return node, store.step(node, event)[1] or (m.Send(event.sender, absent),)
 

@@ -1,4 +1,15 @@
-"""Defects of the vnode."""
+"""Defects of the vnode.
+
+Each is registered by `@seeded(number, kind of event, run that shows it, invariant that breaks)`. At
+such an event it returns the vnode's new state and its messages, or None for the correct behaviour.
+Most disable a guard by calling the correct `vnode.step` with a falsified state or message, or with
+other settings (`misconfigured`).
+
+A vnode opens an active segment, or *head*, in two steps. At `OpenSegment` it makes a *proposal* and
+probes the chosen disks. Once a majority has replied `Present`, it repeats the choice, and opens the
+segment if the result is the same. `absences` counts the ticks for which the coordinators have
+suspected each broker.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -50,6 +61,7 @@ def _with_views(stepped: Stepped, change: Callable[[Topic], Topic]) -> Stepped:
 
 def _answer_alone(node: Vnode, event: Delivery[m.Fetch]) -> Stepped:
     """Answer as if this vnode owned every name."""
+    # On a ring of one vnode, nothing is redirected. Keep only the messages of that step.
     return node, vnode.step(replace(node, ring=frozenset({node.name})), event)[1]
 
 
@@ -94,6 +106,7 @@ def head_opens_beside_its_ancestor(node: Vnode, event: Delivery[Opening]) -> Ste
     name, _ = wish
     if name not in node.entries:
         return None
+    # Hide all ancestry for this step, and then put it back into the state and the sent views.
     true = node.entries[name].topic.metadata
     orphans = Map((key, replace(block, parents=())) for key, block in true.ranges.items())
     blind = _with_topic(node, name, lambda it: replace(it, metadata=replace(true, ranges=orphans)))
@@ -108,6 +121,7 @@ def head_opens_beside_its_ancestor(node: Vnode, event: Delivery[Opening]) -> Ste
 @seeded(43, m.RecordSeal, runs.two_seals, listings.a_seal_is_final_and_true)
 def second_seal_counts(node: Vnode, event: Delivery[m.RecordSeal]) -> Stepped:
     """[TGT-25] A seal at another end replaces the first one."""
+    # The correct step ignores a seal of a sealed segment, so remove the first seal beforehand.
     sealed, end = event.message.segment_id, event.message.end
 
     def unsealed(segment: Segment) -> Segment:
@@ -126,6 +140,7 @@ def late_move_is_applied(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped
     segment = None if entry is None else entry.topic.segment(move.segment_id)
     if segment is None or move.old not in segment.replicas:
         return None
+    # A move is a compare-and-set on the segment's count of moves. Give it the current count.
     return vnode.step(node, replace(event, message=replace(move, moves=segment.moves)))
 
 
@@ -152,6 +167,7 @@ def ids_of_a_deleted_topic_return(node: Vnode, event: Delivery[m.Operate]) -> St
         return None
     if not _has_applied(node, vnode.step(node, event)[0], command.topic):
         return None
+    # The new root range is numbered after the logs that the deleted topic has left, so drop those.
     return vnode.step(_with_topic(node, command.topic, lambda it: replace(it, logs=Map())), event)
 
 
@@ -189,6 +205,7 @@ def command_is_confirmed_before_the_seal(node: Vnode, event: Delivery[m.Operate]
     after, _ = vnode.step(node, event)
     if not _has_applied(node, after, name):
         return None
+    # The correct step has stored (request number, result), but holds the reply back until the seal.
     _, result = after.entries[name].decided[request.client]
     return after, (m.Send(event.sender, m.Decided(request, result)),)
 
@@ -204,6 +221,7 @@ def late_commit_lowers_a_position(node: Vnode, event: Delivery[m.Forward]) -> St
     entry = after.entries.get(name)
     if entry is None or entry == node.entries.get(name) or key not in entry.positions:
         return None
+    # The correct step has accepted the commit, and kept the higher cursor. Overwrite that.
     lowered = replace(entry, positions=entry.positions.set(key, commit.cursor))
     return replace(after, entries=after.entries.set(name, lowered)), sends
 
@@ -214,18 +232,21 @@ def late_commit_lowers_a_position(node: Vnode, event: Delivery[m.Forward]) -> St
 @seeded(51, m.Fetch, runs.stale_ring, answers.an_answer_was_true_during_its_request)
 def stale_ring_is_answered(node: Vnode, event: Delivery[m.Fetch]) -> Stepped | None:
     """[TGT-20] A vnode answers for a topic that it has given to another."""
+    # A vnode with an empty ring has not joined yet, and so has given nothing away.
     return _answer_alone(node, event) if node.ring else None
 
 
 @seeded(52, m.Fetch, runs.lost_handover, answers.an_answer_was_true_during_its_request)
 def new_vnode_answers_early(node: Vnode, event: Delivery[m.Fetch]) -> Stepped | None:
     """[TGT-34] A new vnode answers before its handover has arrived."""
+    # The ring is empty until the handover arrives.
     return None if node.ring else _answer_alone(node, event)
 
 
 @seeded(53, m.Handover, runs.repeated_handover, listings.no_offset_or_id_is_used_twice)
 def repeated_handover_is_applied(node: Vnode, event: Delivery[m.Handover]) -> Stepped:
     """[TGT-34] A vnode takes over its topics again when the handover arrives again."""
+    # An empty ring marks a vnode that still waits for its handover.
     return vnode.step(replace(node, ring=frozenset()), event)
 
 
@@ -298,6 +319,7 @@ def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped 
     after, sends = vnode.step(node, event)
     if proposal is None or _proposal_for(after, event.message) is not None:
         return None
+    # The correct step has either opened the proposal or dropped it. Open it in the latter case too.
     head = replace(proposal.head, opened_at=event.now)
 
     def opened(range_id: RangeId, log: Log) -> Log:
@@ -311,6 +333,7 @@ def outdated_proposal_opens(node: Vnode, event: Delivery[m.Present]) -> Stepped 
 @seeded(83, Tick, operator_runs.opening_on_dead_brokers, liveness.every_valid_request_succeeds)
 def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
     """[TGT-56] A vnode waits for ever for the disks of a proposed active segment."""
+    # Hide the proposals from the tick, which would age them and drop the overdue ones.
     after, sends = vnode.step(replace(node, proposals=Map()), event)
     return replace(after, proposals=node.proposals), sends
 
@@ -318,6 +341,7 @@ def proposal_is_never_dropped(node: Vnode, event: Tick) -> Stepped:
 @seeded(121, Tick, operator_runs.racks_miss_their_probes, liveness.every_valid_request_succeeds)
 def silent_broker_stays_avoided(node: Vnode, event: Tick) -> Stepped:
     """[TGT-56] A vnode avoids a broker for ever, once it has not replied a proposal."""
+    # The correct tick replaces the set `avoided`. This one only adds to it.
     after, sends = vnode.step(node, event)
     return replace(after, avoided=node.avoided | after.avoided), sends
 
@@ -362,6 +386,7 @@ def needed_broker_retires(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
 )
 def refused_change_is_decided_again(node: Vnode, event: Delivery[m.Forward]) -> Stepped:
     """[TGT-58] A vnode does not remember that it has refused a change of the brokers."""
+    # Each pair is (client, (request number, result)).
     granted = Map(pair for pair in node.decided.items() if not isinstance(pair[1][1], Refusal))
     return vnode.step(replace(node, decided=granted), event)
 
@@ -423,12 +448,15 @@ def membership_is_sent_once(node: Vnode, event: Tick) -> Stepped:
 @seeded(123, m.Expire, load_runs.paused_coordinator, listings.no_record_expires_before_its_time)
 def outdated_expiry_counts(node: Vnode, event: Delivery[m.Expire]) -> Stepped:
     """[TGT-27] A vnode applies an `Expire` although the topic has got other limits meanwhile."""
+    # Strip the message of its retention limits, which the correct step compares with the topic's.
     return vnode.step(node, replace(event, message=m.Expire(event.message.segment_id)))
 
 
 @seeded(126, m.OpenSegment, load_runs.crowd, liveness.every_valid_request_succeeds)
 def producers_are_served_by_name(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-55] The producers that wait for a segment are answered in the order of their names."""
+    # The correct order is by the ticks waited, and then by name. With 0 ticks for all, names
+    # decide.
     return vnode.step(node, replace(event, message=replace(event.message, ticks=0)))
 
 
@@ -466,6 +494,8 @@ def spare_broker_beats_a_hard_policy(node: Vnode, event: Delivery[m.OpenSegment]
 @seeded(131, m.OpenSegment, load_runs.frontend_suspects_a_rack, liveness.the_cluster_comes_to_rest)
 def frontend_keeps_a_follower_away(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-23] A vnode leaves a rack out of a segment because only the frontend suspects it."""
+    # A broker that only a frontend suspects may still be a follower. One in `avoided` is a last
+    # resort.
     after, sends = vnode.step(replace(node, avoided=node.avoided | event.message.suspects), event)
     return replace(after, avoided=node.avoided), sends
 
@@ -487,10 +517,12 @@ def placement_ignores_absences(node: Vnode, event: Delivery[m.OpenSegment]) -> S
 )
 def move_ignores_a_new_policy(node: Vnode, event: Delivery[m.MoveReplica]) -> Stepped:
     """[TGT-26] A vnode applies a move that takes away a rack which the topic now demands."""
+    # Without named policies, the move is checked against the default policy.
     return misconfigured(vnode.step, node, event, {"policies": Map()})
 
 
 def _without_yielding(stepped: Stepped) -> Stepped:
+    # `must_yield` tells a produce to wait a round trip, so that an older one gets there first.
     return with_messages(stepped, m.View, lambda view: replace(view, must_yield=False))
 
 
@@ -518,6 +550,7 @@ def retirement_skips_an_unmet_policy(node: Vnode, event: Delivery[m.Forward]) ->
     """[TGT-58] A vnode lets a whole rack retire, because a policy lacks racks anyway."""
     settings = node.membership.applied_to(node.settings)
     in_service = node.membership.in_service(node.settings)
+    # Let the step see only the policies for which the brokers in service span enough racks.
     met = Map(
         (name, policy)
         for name, policy in settings.policies.items()
@@ -535,4 +568,5 @@ def handover_restarts_the_grace_period(node: Vnode, event: Delivery[m.Handover])
 @seeded(142, m.ListTopics, load_runs.vnode_joins_during_a_grace_period, liveness.healing_finishes)
 def any_question_ends_an_absence(node: Vnode, event: Delivery[m.ListTopics]) -> Stepped:
     """[TGT-60] A vnode takes a `ListTopics` between two ticks as news that all brokers are back."""
+    # Such a message names no suspects. Without the flag, it counts as a tick that suspects nobody.
     return vnode.step(node, replace(event, message=replace(event.message, is_between_ticks=False)))

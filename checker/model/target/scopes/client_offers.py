@@ -2,6 +2,11 @@
 
 A client needs no variable in the search, because its state follows from `calls`: that has each
 request with its reply, and says whether a timeout or a restart came before it.
+
+A `Session` is that state: the client's latest request (`ask`), the id of its first try (`first`),
+the operation as it was `sent`, and any `reply`. Its `endings` are the ways in which the wait can
+end: "timeout", "restart", or None for no interruption. An `Offer` is an event that the search may
+take.
 """
 
 from collections.abc import Iterator, Sequence
@@ -45,6 +50,7 @@ class ScopeClient:
         return session
 
     def _asks(self, session: Session | None, frontend: Address, calls: Calls) -> Iterator[Ask]:
+        # Only the first unsent line can come next, and the very first line waits for nothing.
         left = [line for line in self.lines if line.request not in calls]
         following = [line for line in left[:1] if line.frontend == frontend]
         if session is None or len(left) == len(self.lines):
@@ -61,6 +67,7 @@ class ScopeClient:
                     yield Ask(request, frontend, session.ask.operation, after, is_retry=True)
 
     def _may_happen(self, after: Interruption | None, calls: Calls) -> bool:
+        # Timeouts and restarts each have a budget, which all clients share.
         if after is None:
             return True
         most = self.bounds.client_timeouts if after == "timeout" else self.bounds.client_restarts

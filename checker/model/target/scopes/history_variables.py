@@ -285,6 +285,7 @@ class ScopeChecker:
 
     def step_invariants(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
         """Return the invariants about replies, for the named rules' steps, and `at_changes`."""
+        # An empty set of rule names makes an invariant apply to every step.
         of_changes = tuple(
             StepLaw(*title_of(each), frozenset(), partial(_holds, each.__name__, self.in_step))
             for each in self.at_changes
@@ -341,6 +342,7 @@ class ScopeChecker:
         return _harms(self._after_changes, truth, filter(None, changes))
 
     def _judge_new_changes(self, before: Facts, after: Facts, calls: Calls) -> Harms:
+        # A topic has changed in this step if its list of versions has grown.
         truth = self.truth(after, calls)
         changes = (
             latest_change(truth, name)

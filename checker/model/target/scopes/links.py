@@ -148,6 +148,7 @@ class Offer(NamedTuple):
         """Return the message that the client sends in an `Ask`."""
         ask = self.happening
         assert isinstance(ask, Ask)
+        # An attempt is (the id of the first try, the operation that is sent this time).
         return Request(ask.request, self.attempt[1] if self.attempt else ask.operation)
 
 

@@ -118,6 +118,7 @@ class TargetScope:
 
     def needs_client(self) -> bool:
         """Whether the client, which a covering search leaves out, changes or retries a request."""
+        # Let each request fail with `Unavailable`, and ask whether the client would then try again.
         sessions: dict[Address, Session] = {}
         for ask in self.asks:
             session = session_after(self._client, sessions.get(ask.request.client), ask)

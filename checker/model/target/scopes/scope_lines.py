@@ -268,6 +268,7 @@ def _extended_operation(
     line: str, words: list[str], request: RequestId, brokers: Sequence[Broker]
 ) -> Operation:
     """Parse an operation that may be new or have new fields, as in `Rewind group=g cursor=0:1`."""
+    # `EXTENDED` has the operations that an edit of the protocol has added, or given new fields.
     if not EXTENDED:
         return _operation(line, words, request, brokers)
     plain = list(takewhile(lambda word: "=" not in word, words))

@@ -97,6 +97,8 @@ def network_table(name: str, entries: Mapping[str, Table]) -> Table:
 
 
 def _network_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
+    # Yield (setting, reason) for each conflict. `own` has only the settings that are not inherited,
+    # and a scope is lossy if it sets `most_segments`.
     if bounds.racks and len(bounds.racks) != bounds.brokers:
         yield "racks", f"`racks` needs a name for each of the {bounds.brokers} `brokers`"
     if bounds.min_domains is not None and not bounds.racks:
