@@ -47,7 +47,8 @@ def watching(defects: Sequence[TargetDefect]) -> tuple[Roles, list[TargetDefect]
 
         return step
 
-    return Roles(**{each.name: watched(each.name) for each in fields(Roles)}), found
+    steps: dict[str, Any] = {each.name: watched(each.name) for each in fields(Roles)}
+    return Roles(**steps), found
 
 
 def rows(defects: Sequence[TargetDefect], seeds: range) -> Iterator[str]:

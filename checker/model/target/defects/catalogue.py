@@ -48,4 +48,5 @@ def defect_roles_in(revision: int, defect: TargetDefect) -> Roles | None:
     def step(node: Node, event: Event) -> tuple[Any, Sends]:
         return released.wrong_step(node, event) or true_step(node, event)
 
-    return replace(roles, **{released.role: step})
+    wrong: dict[str, Any] = {released.role: step}
+    return replace(roles, **wrong)

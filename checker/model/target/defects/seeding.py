@@ -118,7 +118,8 @@ class TargetDefect:
         def step(node: Node, event: Event) -> tuple[Any, Sends]:
             return self.wrong_step(node, event) or true_step(node, event)
 
-        return Roles(**{self.role: step})
+        wrong: dict[str, Any] = {self.role: step}
+        return Roles(**wrong)
 
     def play(self) -> Run:
         """Play the run that shows this defect."""

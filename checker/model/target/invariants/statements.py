@@ -15,7 +15,8 @@ from malachi_model.checker.model.target.invariants.message_checker import (
 )
 
 INVARIANTS: Mapping[str, Callable[..., str | None]] = {
-    each.__name__: each for each in (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS, *OWN.all)
+    **{each.__name__: each for each in (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS)},
+    **{each.__name__: each for each in OWN.all},
 }
 """The safety and liveness invariants, by name."""
 ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {

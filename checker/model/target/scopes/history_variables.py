@@ -20,7 +20,7 @@ told that each range reaches. The search's `Model` calls an invariant a `Law`, a
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.model.target.invariants.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
@@ -306,7 +306,8 @@ class ScopeChecker:
         if CALLS not in before:  # A step that does not read the calls makes neither.
             return {}
         harms = self._of_answers(before[FACTS], before[CALLS], after[CALLS])
-        return {**harms, **self.in_change(before[FACTS], after[FACTS], after[CALLS])}
+        old, new = cast("Facts", before[FACTS]), cast("Facts", after[FACTS])
+        return {**harms, **self.in_change(old, new, cast("Calls", after[CALLS]))}
 
     def in_change(self, before: Facts, after: Facts, calls: Calls) -> Harms:
         """Return the violations of `at_changes` in the versions that only `after` has."""
