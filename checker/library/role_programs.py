@@ -16,7 +16,7 @@ from typing import Any
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.roles.checking.cast import Cast
 from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
-from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.under_test.programs import ProgramError, Programs
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError, start_over_pipes
 from malachi_model.checker.library import arguments

@@ -11,10 +11,10 @@ from malachi_model.checker.conform.frontend.reports.summary import shell_command
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.roles.durability import fault_injection as durability
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.hosting.programs import (
+from malachi_model.checker.conform.roles.under_test.programs import (
     Process,
 )
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import (

@@ -19,13 +19,13 @@ from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.roles import default_runs, trials
 from malachi_model.checker.conform.roles.durability import fault_injection as durability
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.hosting.programs import (
+from malachi_model.checker.conform.roles.saved_steps import check_message_ids
+from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play, Trial
+from malachi_model.checker.conform.roles.under_test.programs import (
     ProgramError,
     Programs,
     RevisionError,
 )
-from malachi_model.checker.conform.roles.saved_steps import check_message_ids
-from malachi_model.checker.conform.roles.trials import AbortedRunError, Failure, Play, Trial
 from malachi_model.checker.conform.transport.channel import Line, format_transcript
 from malachi_model.checker.conform.transport.pipes_and_sockets import (
     StartError,

@@ -219,7 +219,7 @@ def init_command(lang: str | None, role: str | None, folder: Path) -> None:
     """Write the skeleton of an adapter and a configuration file into FOLDER."""
     language = None if lang is None else ALIASES.get(lang.lower(), lang.lower())
     if role is not None:
-        from malachi_model.checker.conform.roles.hosting.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.conform.roles.under_test.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
 
         if language not in {None, "python"}:
             raise CommandError("the skeleton of a role is in Python: leave --lang out")

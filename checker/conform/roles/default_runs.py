@@ -16,7 +16,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.conform.roles.hosting.programs import Programs
 from malachi_model.checker.conform.roles.scenarios.coordinator_races import COORDINATOR_RACES
 from malachi_model.checker.conform.roles.scenarios.frontend_races import FRONTEND_RACES
 from malachi_model.checker.conform.roles.scenarios.hash_races import hash_races
@@ -33,6 +32,7 @@ from malachi_model.checker.conform.roles.trials import (
     play_slow,
     revision_of,
 )
+from malachi_model.checker.conform.roles.under_test.programs import Programs
 from malachi_model.checker.model.cases.case_files import load_case
 from malachi_model.checker.model.cases.case_types import TargetCase
 from malachi_model.checker.model.cases.target_cases import script_of

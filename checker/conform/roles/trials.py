@@ -22,11 +22,6 @@ from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.checker.conform.roles.checking.cast import Cast
 from malachi_model.checker.conform.roles.checking.last_messages import last_messages
 from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
-from malachi_model.checker.conform.roles.hosting.programs import (
-    ProgramError,
-    Programs,
-    RevisionError,
-)
 from malachi_model.checker.conform.roles.saved_steps import depends_on_roles
 from malachi_model.checker.conform.roles.scenarios.real_clusters import (
     begin_late,
@@ -36,6 +31,11 @@ from malachi_model.checker.conform.roles.scenarios.real_clusters import (
 from malachi_model.checker.conform.roles.scenarios.slow_requests import (
     SlowRequests,
     draw_slow_layout,
+)
+from malachi_model.checker.conform.roles.under_test.programs import (
+    ProgramError,
+    Programs,
+    RevisionError,
 )
 from malachi_model.checker.conform.transport import channel
 from malachi_model.checker.model.cases.case_files import StepError

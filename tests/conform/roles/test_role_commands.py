@@ -16,8 +16,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
 from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer, serve_role
-from malachi_model.checker.conform.roles.hosting.skeleton import role_skeleton
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer, serve_role
+from malachi_model.checker.conform.roles.under_test.skeleton import role_skeleton
 from malachi_model.checker.model.common.terms import MalformedError, to_json_line
 from malachi_model.checker.model.target.formats.envelopes import read_event, role_schema
 from malachi_model.checker.support.exits import Exit

@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model import Cluster, Roles
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.roles.hosting.programs import Programs
+from malachi_model.checker.conform.roles.under_test.programs import Programs
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.support.exits import Exit

@@ -7,8 +7,8 @@ import pytest
 
 from malachi_model.checker.conform.roles import trials
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer
 from malachi_model.checker.conform.roles.scenarios.races import RACES, name_of
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.target.defects.seeding import without
 from malachi_model.checker.model.target.simulator.nodes import Roles

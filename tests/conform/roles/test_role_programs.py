@@ -14,9 +14,9 @@ import pytest
 from malachi_model import Cluster, Roles
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.roles.default_runs import default_names
-from malachi_model.checker.conform.roles.hosting.programs import Programs
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer
 from malachi_model.checker.conform.roles.trials import blame
+from malachi_model.checker.conform.roles.under_test.programs import Programs
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.values import Policy

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.roles.default_runs import (
     play_counterexample,
     plays_named,
 )
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.report.target.target_runs import save_run
 from testbed.mutants.role_mutants import MutatedRole, Outcome, Recording, porting_mutants

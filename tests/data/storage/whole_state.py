@@ -3,7 +3,7 @@
 import sys
 from dataclasses import replace
 
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer, serve_role
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer, serve_role
 from malachi_model.checker.model.target.formats.cached_codecs import CachedCodecs
 from malachi_model.checker.model.target.formats.codecs import field_types
 

@@ -11,8 +11,8 @@ from functools import partial
 from malachi_model.checker.conform.roles import default_runs
 from malachi_model.checker.conform.roles.default_runs import default_names, plays_named
 from malachi_model.checker.conform.roles.durability.workloads import WORKLOADS
-from malachi_model.checker.conform.roles.hosting.programs import Programs
-from malachi_model.checker.conform.roles.hosting.serving import RoleServer
+from malachi_model.checker.conform.roles.under_test.programs import Programs
+from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.model.target.simulator.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")

@@ -15,7 +15,7 @@ from malachi_model.checker.conform.roles.checking.jobs import JobShadows
 from malachi_model.checker.conform.roles.checking.monitors import Monitor, ProgramNode
 from malachi_model.checker.conform.roles.checking.shadows import StoreShadow
 from malachi_model.checker.conform.roles.checking.vnode_shadow import VnodeShadow
-from malachi_model.checker.conform.roles.hosting.programs import Programs, role_of
+from malachi_model.checker.conform.roles.under_test.programs import Programs, role_of
 from malachi_model.checker.model.target.simulator.nodes import (
     Event,
     Layout,

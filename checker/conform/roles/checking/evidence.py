@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
-from malachi_model.checker.conform.roles.hosting.programs import event_text
+from malachi_model.checker.conform.roles.under_test.programs import event_text
 from malachi_model.checker.model.target.playing.wording import envelope_text
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, roles_in
 from malachi_model.checker.model.target.simulator.revisions import FIRST

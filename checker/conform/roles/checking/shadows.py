@@ -18,7 +18,7 @@ from itertools import islice
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
-from malachi_model.checker.conform.roles.hosting.programs import event_text
+from malachi_model.checker.conform.roles.under_test.programs import event_text
 from malachi_model.checker.model.common.terms import Term, to_json_bytes
 from malachi_model.checker.model.target.formats.envelopes import body_of
 from malachi_model.checker.model.target.playing.wording import envelope_text

@@ -24,7 +24,7 @@ from malachi_model.checker.conform.roles.durability.recovery import (
     segments_in,
 )
 from malachi_model.checker.conform.roles.durability.workloads import NOW, arrival
-from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.under_test.programs import ProgramError, Programs
 from malachi_model.checker.model.target.invariants.harms import offsets_text
 from malachi_model.checker.model.target.invariants.truth import segment_name
 from malachi_model.checker.model.target.simulator.nodes import Node, crashed, roles_in

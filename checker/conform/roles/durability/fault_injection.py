@@ -45,13 +45,13 @@ from malachi_model.checker.conform.roles.durability.recordings import (
 from malachi_model.checker.conform.roles.durability.recovery import Harm, Recovery, install
 from malachi_model.checker.conform.roles.durability.tracing import why_no_tracing
 from malachi_model.checker.conform.roles.durability.workloads import OWN, WORKLOADS, Step, Workload
-from malachi_model.checker.conform.roles.hosting.programs import (
+from malachi_model.checker.conform.roles.trials import LINES, for_revision
+from malachi_model.checker.conform.roles.under_test.programs import (
     Process,
     ProgramError,
     Programs,
     event_text,
 )
-from malachi_model.checker.conform.roles.trials import LINES, for_revision
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.target.playing.stage import small_layout

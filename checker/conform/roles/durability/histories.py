@@ -33,7 +33,7 @@ from malachi_model.checker.conform.roles.checking.shadows import (
 )
 from malachi_model.checker.conform.roles.checking.vnode_shadow import VnodeShadow
 from malachi_model.checker.conform.roles.durability.workloads import Step, Workload
-from malachi_model.checker.conform.roles.hosting.programs import Programs, event_text
+from malachi_model.checker.conform.roles.under_test.programs import Programs, event_text
 from malachi_model.checker.model.target.formats.envelopes import Answer, Flush, Input
 from malachi_model.checker.model.target.simulator.nodes import (
     Event,

@@ -44,7 +44,7 @@ from malachi_model.checker.conform.roles.durability.strace_lines import (
 )
 from malachi_model.checker.conform.roles.durability.tracing import traced
 from malachi_model.checker.conform.roles.durability.workloads import Workload
-from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.under_test.programs import ProgramError, Programs
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import (
     Program,

@@ -23,7 +23,11 @@ from malachi_model.checker.conform.roles.durability import workloads
 from malachi_model.checker.conform.roles.durability.file_system import Image, write_image
 from malachi_model.checker.conform.roles.durability.histories import History, Moment, Turn
 from malachi_model.checker.conform.roles.durability.workloads import Step, arrival
-from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs, event_text
+from malachi_model.checker.conform.roles.under_test.programs import (
+    ProgramError,
+    Programs,
+    event_text,
+)
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, crashed
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Start, Tick

@@ -13,7 +13,7 @@ from malachi_model.checker.conform.roles.durability.workloads import (
     batch_at,
     segment_of,
 )
-from malachi_model.checker.conform.roles.hosting.programs import Programs
+from malachi_model.checker.conform.roles.under_test.programs import Programs
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import start_over_pipes
 from malachi_model.checker.model.target.playing.stage import small_layout

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 from malachi_model.checker.conform.frontend.reports.summary import PROGRAM, shell_command
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
-from malachi_model.checker.conform.roles.hosting.programs import ProgramError, Programs
+from malachi_model.checker.conform.roles.under_test.programs import ProgramError, Programs
 from malachi_model.checker.conform.transport.channel import ChannelError
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import (
