@@ -146,9 +146,9 @@ def _resolve(used: str, home: str) -> tuple[str, str, str] | None:
         match statement:
             case ast.ImportFrom(module=str(module), names=names) if module.startswith(
                 "malachi_model."
-            ) and first in (each.name for each in names):
-                source = module.removeprefix("malachi_model.")
-                return _resolve(rest, f"{source}.{first}") if rest else _resolve(used, source)
+            ) and first in (imported := {each.asname or each.name: each.name for each in names}):
+                source, name = module.removeprefix("malachi_model."), imported[first]
+                return _resolve(rest, f"{source}.{name}") if rest else _resolve(name, source)
             case ast.ClassDef(name=name) if name == used:
                 return used, home, _prose((ast.get_docstring(statement) or "").split("\n\n")[0])
             case ast.Assign(targets=[ast.Name(id=name)], value=value) if name == used:

@@ -312,5 +312,5 @@ def test_a_reason_quotes_only_what_a_function_does():
     screens = [after("target-lesson-1", step) for step in ("v1 -> f1: View", "b3 -> f1: Stored")]
 
     quoted = [reason.sentence for each in screens for reason in each.film.reasons]
-    assert "Pass a reply to the job that asked." in quoted
+    assert "Pass a reply to the job that asked for it, and ignore it if that job has ended." in quoted
     assert [each for each in quoted if ". " in each or not each.endswith(".")] == []
