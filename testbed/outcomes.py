@@ -99,7 +99,7 @@ PATIENT = ("--start-ms", "120000", "--turn-ms", "30000")
 """A busy machine must not catch a defect."""
 
 
-def failures_of(copy: Checkout, judge: Path = ROOT) -> list[dict[str, Any]]:
+def failures_of(copy: Checkout, checker_root: Path = ROOT) -> list[dict[str, Any]]:
     """Serve a copy of the source to the default `conform run`, and return the failing results."""
     variables = [f"{name}={value}" for name, value in copy.variables.items()]
     adapter = ["env", *variables, sys.executable, "-m", "malachi_model.checker.conform"]
@@ -108,7 +108,7 @@ def failures_of(copy: Checkout, judge: Path = ROOT) -> list[dict[str, Any]]:
     done = subprocess.run(
         [*COMMAND, "conform", "run", *options, "--", *adapter],
         cwd=copy.root.parent,
-        env=os.environ | {"PYTHONPATH": str(judge / "src")},
+        env=os.environ | {"PYTHONPATH": str(checker_root / "src")},
         capture_output=True,
         text=True,
         check=False,

@@ -32,19 +32,19 @@ def verdict(failures: list[dict[str, Any]]) -> str:
     return f"caught by {len(failures)}, first {first['id']}: {first['signature']}"
 
 
-def judge_all(defects: Iterable[dict[str, str]], judge: Path) -> None:
+def judge_all(defects: Iterable[dict[str, str]], checker_root: Path) -> None:
     """Print a row for each defect, and the number that is caught."""
     caught = []
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
-        if failures := failures_of(copy, judge):
+        if failures := failures_of(copy, checker_root):
             raise SystemExit(f"the unedited frontend fails: {verdict(failures)}")
         for defect in defects:
             if defect["file"] not in FILES:
                 print(f"{defect['name']:<48} not counted: no frontend runs {defect['file']}")
                 continue
             with copy.edited(defect["file"], text_with(defect, copy.root)):
-                failures = failures_of(copy, judge)
+                failures = failures_of(copy, checker_root)
             caught.append(bool(failures))
             print(f"{defect['name']:<48} {verdict(failures)}", flush=True)
     print(f"{sum(caught)} of {len(caught)} caught")

@@ -19,8 +19,8 @@ def main() -> None:
         for each in BROKERS
         if first_spec_rule(results[each.name]) not in spec_rules_of(each)
     ]
-    print(f"the first cause names the clause: {len(BROKERS) - len(missed)} of {len(BROKERS)}")
-    print(f"another clause: {', '.join(missed)}")
+    print(f"the first cause names the rule: {len(BROKERS) - len(missed)} of {len(BROKERS)}")
+    print(f"another rule: {', '.join(missed)}")
     # Where the first defect does not show, a broker with both behaves as one with the second.
     pairs = passed = 0
     for one in results.values():

@@ -9,7 +9,7 @@ For example, with `layers` = [0, 1, 4], row 0 is the initial state, rows 1 to 3 
 from it, and the rows from 4 on are two steps away. The invariants are checked on a whole layer
 before it is expanded, so the first violation has a shortest counterexample.
 
-A state invariant is checked on each state, by the `Evaluation` in `evaluation`. A step invariant is
+A state invariant is checked on each state, by an `Evaluation`. A step invariant is
 checked on a step's outcomes when `Tables` runs the step's rule. A *move* is the index of a step and
 the index of one of its outcomes.
 """

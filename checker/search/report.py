@@ -179,8 +179,8 @@ class Report:
         """What has to follow the verdict `holds` if a part was only sampled, or not run."""
         if self.verdict != "holds":
             return ""
-        variables = {"only sampled": self.sampled, "not run": self.left_out}
-        return "".join(f"; {how}: {' and '.join(some)}" for how, some in variables.items() if some)
+        parts = {"only sampled": self.sampled, "not run": self.left_out}
+        return "".join(f"; {how}: {' and '.join(some)}" for how, some in parts.items() if some)
 
     @property
     def but_for(self) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Trials of the source's statements that needed a decision: see `spec/statements.toml`.
 
 Frontends share one control plane, in the mode raft unless a trial names another. Where the source
-itself has the bug, the trial shows the bug.
+itself has a flaw, the trial shows it.
 """
 
 from dataclasses import replace

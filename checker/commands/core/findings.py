@@ -503,7 +503,7 @@ def protocol_bugs_json(chosen: Sequence[Finding]) -> dict[str, object]:
     names = {each.name for each in chosen}
     bugs = [each for each in RANKED_PROTOCOL_BUGS if names.intersection(each.variants)]
     return {
-        "causes": [asdict(cause) for cause in bugs],
+        "causes": [asdict(bug) for bug in bugs],
         "today": {
             "version": VERSION,
             "holes": {each.name: status_json(status_of(each)) for each in bugs},

@@ -143,8 +143,8 @@ def _lookup_paragraphs(found: LookupResult) -> Iterator[str]:
         if (page := f"{TARGET}/{found.name}") in pages_of(TARGET):
             # A search for a role such as the store mixes the rules of all protocols.
             yield f"For the target protocol's page on this, run `malachi-model spec {page}`."
-    for rule_id in found.clauses:
-        yield from spec_rule_paragraphs(rule_id)
+    for spec_rule in found.clauses:
+        yield from spec_rule_paragraphs(spec_rule)
 
 
 def spec_rule_paragraphs(spec_rule: Clause) -> Iterator[str]:

@@ -61,9 +61,9 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
     """Yield a failure's steps, harm and rerun command. `command` is what plays its saved case."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
-        rule_id = harm["clause"] and f" [{harm['clause']}]"
+        citation = harm["clause"] and f" [{harm['clause']}]"
         word = "Broken" if harm["kind"] == harm["invariant"] else "Harm"
-        yield f"  {word}, {harm['kind']}{rule_id}: {harm['text']}"
+        yield f"  {word}, {harm['kind']}{citation}: {harm['text']}"
     else:
         yield "  No harm to clients was seen; other seeds may show some."
     if finding := failure.get("finding"):

@@ -111,7 +111,7 @@ def compare(
             claim_folder(folder, "compare")
         if has_edited_role(pair.sources.paths) and not selection.scopes:
             announce_edit_of_target(is_alone=selection.is_only_of_the_target(pair))
-        rule_ids = spec_rule_sentences(pair.old) | spec_rule_sentences(pair.new)
+        sentences = spec_rule_sentences(pair.old) | spec_rule_sentences(pair.new)
         result = comparison.compare(pair, selection)
         conclusion = conclude(comparison_checklist(pair, selection, result))
         broken = comparison.invariant_spec_rules(pair, result)
@@ -122,7 +122,7 @@ def compare(
         pair.new.name,
         result,
         conclusion,
-        rule_ids,
+        sentences,
         pair.is_identical,
         is_verbose,
         broken,

@@ -2,8 +2,9 @@
 
 A run is a scripted race, a random run, or a saved one. It can fail in three ways:
 
-- A node's monitor sees a wrong answer, such as an acknowledgement without a majority (ClauseError).
-- The cluster violates an invariant, for example by losing a record (BreachError).
+- A node's monitor sees a wrong answer, such as an acknowledgement without a majority
+  (RuleViolationError).
+- The cluster violates an invariant, for example by losing a record (ViolationError).
 - A process hangs, dies or writes a malformed line (ProgramError).
 
 Most runs end with a phase without faults (`Serve`), in which liveness is checked. A `Layout`

@@ -1,4 +1,4 @@
-"""Finds the rule that a mismatch breaks, from the call and the field that differs."""
+"""Finds the spec rule that a mismatch breaks, from the call and the field that differs."""
 
 import re
 from collections.abc import Callable, Mapping

@@ -461,13 +461,11 @@ class CallCaseRun:
         state, plane, store = self.caller.machine.encoded_state(made.frontend, has_store=has_store)
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
-            spec_rule = spec_rule_of(as_call_line(made), found, self.case.plane.mode)
+            rule_id = spec_rule_of(as_call_line(made), found, self.case.plane.mode)
             who = f"{made.frontend} calls {made.call}"
             expected = abridged_json(found.expected)
             observed = abridged_json(found.observed)
-            mismatch = case_types.CaseMismatch(
-                number, who, found.path, expected, observed, spec_rule
-            )
+            mismatch = case_types.CaseMismatch(number, who, found.path, expected, observed, rule_id)
             self.mismatches.append(mismatch)
 
     def check_error_name(self, expected: Term, made: MadeCall) -> None:

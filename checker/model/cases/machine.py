@@ -205,7 +205,7 @@ class CallSpec:
     """
 
     function: Callable[..., object]
-    """The function that implements the call. Its docstring names the call's rule."""
+    """The function that implements the call. Its docstring names the call's spec rule."""
     run: Run
     arguments: recorded_calls.Arguments
     write: Callable[[Any], Term]

@@ -142,7 +142,7 @@ class ComparingPlayer(Player):
         self._checked: Counter[str] = Counter()
 
     def do(self, action: Action) -> Played:
-        """Play an action, and compare its step. Raises BreachError if it breaks an invariant."""
+        """Play an action, and compare its step. Raises ViolationError if it breaks an invariant."""
         self.versions.edit.taken.clear()
         if isinstance(action, Ask) and self.versions.is_client_edited:
             return self._ask_and_compare(action)

@@ -110,7 +110,7 @@ class FollowUp:
         """What was drawn, after the steps that the player had taken before."""
 
     def play(self, undone: Sequence[Action]) -> None:
-        """Play the four stages of the follow-up. Raises BreachError if an invariant is violated.
+        """Play the four stages of the follow-up. Raises ViolationError if an invariant is violated.
 
         If the run was rewound, `undone` has the actions that were taken back, and is otherwise
         empty.

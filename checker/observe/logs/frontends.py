@@ -156,9 +156,9 @@ class FrontendLog:
             )
         if change := self._last.compare_stamp(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(change.field, "view")
-            spec_rule = spec_rule_of_state("", f"state.{part}", logged.mode)
+            rule_id = spec_rule_of_state("", f"state.{part}", logged.mode)
             self._report_mismatch(
-                event, "continuity", change.mismatch._replace(clause=spec_rule), (change.earlier,)
+                event, "continuity", change.mismatch._replace(clause=rule_id), (change.earlier,)
             )
         # A stamp has only the journal's length. Keep the remembered commands if they fit it.
         known_length = len(self._journal or ())
@@ -387,18 +387,18 @@ def judge_take_journal(
     frontend: Frontend, logged: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
     """Judge a `take_journal` call from the journal's length and those commands that are known."""
-    spec_rule = spec_rule_of_call(logged.op)
+    rule_id = spec_rule_of_call(logged.op)
     if isinstance(logged.reply, list) and len(logged.reply) != before.journal:
-        return Mismatch("the number of commands", before.journal, len(logged.reply), spec_rule)
+        return Mismatch("the number of commands", before.journal, len(logged.reply), rule_id)
     if isinstance(logged.reply, list):
         given = (log_format.parse_command(each, "reply") for each in logged.reply)
         # `in` consumes the generator, so this tests for a subsequence.
         if not all(each in given for each in known):
             expected = {"in this order, among others,": logged_calls.reply_json(logged.op, known)}
-            return Mismatch("reply", expected, logged.reply, spec_rule)
+            return Mismatch("reply", expected, logged.reply, rule_id)
     if after != replace(before, journal=0):
         allowed = stamps.encode_stamp(replace(before, journal=0))
-        return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), spec_rule)
+        return Mismatch("the stamp after the call", allowed, stamps.encode_stamp(after), rule_id)
     return [frontend]
 
 

@@ -221,7 +221,9 @@ def state_mismatch(
     )
 
 
-def stamp_mismatch(expected: Stamp, after: Stamp, rule_id: Callable[[str], str]) -> Mismatch | None:
+def stamp_mismatch(
+    expected: Stamp, after: Stamp, rule_id_of: Callable[[str], str]
+) -> Mismatch | None:
     """Return the first difference of the logged state `after` from the expected one, or None."""
     pairs: list[tuple[str, log_format.Line, log_format.Line]] = []
     for range_id, range_stamp in after.ranges.items():
@@ -235,9 +237,9 @@ def stamp_mismatch(expected: Stamp, after: Stamp, rule_id: Callable[[str], str])
         for part in allowed | observed:
             if allowed.get(part) != observed.get(part):
                 path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
-                return Mismatch(path, allowed.get(part), observed.get(part), rule_id(field))
+                return Mismatch(path, allowed.get(part), observed.get(part), rule_id_of(field))
     if expected.journal == after.journal:
         return None
     return Mismatch(
-        "the length of the journal", expected.journal, after.journal, rule_id("journal")
+        "the length of the journal", expected.journal, after.journal, rule_id_of("journal")
     )

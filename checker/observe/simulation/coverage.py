@@ -170,20 +170,20 @@ class ReferenceCoverage:
         """Mark the end of a frontend's call, and record its branches and rule pairs."""
         path = frozenset(self._hit)
         self._hit.clear()
-        if (rule_ids := self._paths.get(path)) is None:
+        if (rule_bits := self._paths.get(path)) is None:
             self.reached |= path
             cited = {one for index in path for one in self.branches[index].clauses}
-            rule_ids = self._paths[path] = sum(map(self._bits.__getitem__, cited))
+            rule_bits = self._paths[path] = sum(map(self._bits.__getitem__, cited))
         last = self._last.get(node, 0)
         # Count the pairs only if this call reached a rule that is new after such a call.
         known = self._after_call.get(last, 0)
-        if rule_ids & ~known:
-            self._after_call[last] = known | rule_ids
+        if rule_bits & ~known:
+            self._after_call[last] = known | rule_bits
             for bit in bits_in(last):
-                self.pairs += (rule_ids & ~self._after_spec_rule[bit]).bit_count()
-                self._after_spec_rule[bit] |= rule_ids
+                self.pairs += (rule_bits & ~self._after_spec_rule[bit]).bit_count()
+                self._after_spec_rule[bit] |= rule_bits
         if not is_query:
-            self._last[node] = rule_ids
+            self._last[node] = rule_bits
 
     def add(self, other: "ReferenceCoverage") -> None:
         """Merge the branches and rule pairs that other runs reached into this coverage."""

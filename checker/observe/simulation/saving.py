@@ -61,7 +61,7 @@ def _heading(run: SeedRun, about: str, rule_id: str) -> Heading:
 
 def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     """Return a shrunk case on which `conform run` reproduces a run's mismatch, or None."""
-    assert run.mismatch is not None, "a run of holes has a case of its own"
+    assert run.mismatch is not None, "a run with known bugs has a case of its own"
     found, bench = run.mismatch, member.bench()
     *earlier, last = run.events[: run.events_until_mismatch]
     played = [

@@ -1,4 +1,4 @@
-"""Finds the function that makes two versions behave differently, and the rules it cites.
+"""Finds the function that makes two versions behave differently, and the spec rules it cites.
 
 Both versions take the step again while their calls are recorded. The cause is the first function
 whose result differs from the other version's for the same arguments.
@@ -81,8 +81,8 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
         if not is_recorded or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
             return
         if event == "call":
-            spec_rules = spec_rules_of(code) or (stack[-1].clauses if stack else ())
-            stack.append(FunctionCall(path, code, spec_rules, dict(frame.f_locals)))
+            rule_ids = spec_rules_of(code) or (stack[-1].clauses if stack else ())
+            stack.append(FunctionCall(path, code, rule_ids, dict(frame.f_locals)))
         elif event == "return":
             stack[-1].answer = answer
             calls.append(stack.pop())

@@ -135,7 +135,7 @@ class ValueComparer:
         if before is None or after is None:
             return None
         if old.__name__ != new.__name__:
-            # A scope may rename its own classes. The name of a reply or a command is behaviour.
+            # A model may rename its own classes. The name of a reply or a command is behaviour.
             is_inner = all(".checker." in each.__module__ for each in (old, new))
             if not is_inner or all(shape_of(each) in self._shared for each in (old, new)):
                 return None

@@ -149,7 +149,7 @@ def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
 
 
 def test_a_broker_that_was_not_asked_gives_no_answer():
-    """This defect seals a segment without a fence. It is no bug, so nothing is marked."""
+    """This defect seals a segment without a fence. It is no known bug, so nothing is marked."""
     model = next(each for each in DEFECTS if each.name == "D02").build()
 
     scene = diagram_of_trace(model, search(model).trace)

@@ -50,7 +50,7 @@ def test_a_bug_that_is_no_protocol_bug_opens_with_a_run_that_goes_wrong(name):
 @pytest.mark.slow
 @pytest.mark.long_except(every=9)
 @pytest.mark.parametrize("name", [each.name for each in SHOWN if each.protocol_bug])
-def test_a_bug_that_is_a_protocol_bug_opens_with_a_run_that_goes_wrong(name):
+def test_a_protocol_bug_opens_with_a_run_that_goes_wrong(name):
     assert_opens_with_its_run(BUGS[name])
 
 

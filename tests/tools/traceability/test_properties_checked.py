@@ -42,10 +42,10 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], 
 
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
     """[RDG-4] A hole is stepped over: its replies are pinned by tests alone."""
-    (gaps,) = (each for each in kept if each.name == "S19")
+    (guarantee,) = (each for each in kept if each.name == "S19")
 
-    assert gaps.kinds == ("pinned",)
-    assert gaps.by["pinned"][0] in as_text([gaps])
+    assert guarantee.kinds == ("pinned",)
+    assert guarantee.by["pinned"][0] in as_text([guarantee])
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Formats a run as SARIF 2.1.0, with a rule for each spec rule and a result for each cause.
+"""Formats a run as SARIF 2.1.0, with a SARIF rule per spec rule and a result per cause.
 
 It also meets GitHub's extra requirements. Every rule has three descriptions. Every result has the
 fingerprint that GitHub reads, and a location in a file of the repository, without which GitHub

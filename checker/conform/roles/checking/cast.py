@@ -86,7 +86,7 @@ class Cast:
             monitor.step(node, Start(0))
 
     def step(self, name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Let a node of a program take a step. Raises ClauseError and ProgramError."""
+        """Let a node of a program take a step. Raises RuleViolationError and ProgramError."""
         self.acting = role_of(node)
         self.steps[self.acting] += 1
         if isinstance(event, Start):

@@ -187,7 +187,7 @@ class Duties(Evidence):
         """The sender and the topic's name of each view."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
-        """Return what the node knows, and what the program sends. Raises ClauseError."""
+        """Return what the node knows, and what the program sends. Raises RuleViolationError."""
         assert isinstance(node, Coordinator)
         _, sends = super().step(node, event)
         if isinstance(event, Tick):
@@ -215,7 +215,7 @@ class Duties(Evidence):
     def _check_allowed(
         self, after: Coordinator, event: Event, new: list[m.Send], due: m.Sends
     ) -> None:
-        """Raise ClauseError if no recent reports justify one of the messages that are `new`."""
+        """Raise RuleViolationError if no recent reports justify one of the `new` messages."""
         recent_reports = [] if self.last is None else [self.last]
         if isinstance(event, Delivery):
             # It may act on a report at once.

@@ -83,7 +83,7 @@ class Evidence:
         self.sent: set[m.Send] = set()
 
     def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
-        """Return the node as it is, and what the program sends. Raises ClauseError."""
+        """Return the node as it is, and what the program sends. Raises RuleViolationError."""
         if isinstance(event, Delivery):
             self._note_received(event.message)
         passed = []
@@ -98,7 +98,7 @@ class Evidence:
         return node, tuple(passed)
 
     def forbid(self, event: Event, send: m.Send, flaw: Flaw, *details: str) -> NoReturn:
-        """Raise the ClauseError for a message that may not be sent."""
+        """Raise the RuleViolationError for a message that may not be sent."""
         harm = f"at {event_text(event)}, {self.name} sends a message that {flaw.reason}"
         shown = f"forbidden: {envelope_text(self.name, *send)}"
         raise RuleViolationError(flaw.clauses, harm, [shown, *details])

@@ -128,7 +128,10 @@ class JobShadows(Evidence):
         """At a `Fenced`, what any job may have heard of that head before."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, m.Sends]:
-        """Return a node with possible jobs, and what the program sends. Raises ClauseError."""
+        """Return a node with possible jobs, and what the program sends.
+
+        Raises RuleViolationError.
+        """
         assert isinstance(node, Frontend)
         _, sends = super().step(node, event)
         new = [each for each in sends if _normalized(each.message) not in self.messages]
@@ -204,7 +207,7 @@ class JobShadows(Evidence):
         return [request]
 
     def _check_new_message(self, event: Event, send: m.Send, addressed: list[RequestId]) -> None:
-        """Raise ClauseError if a new message is wrong, whichever state its job is in."""
+        """Raise RuleViolationError if a new message is wrong, whichever state its job is in."""
         request, message = _request_of(send), send.message
         if request is None or isinstance(message, m.RecordSeal):
             return

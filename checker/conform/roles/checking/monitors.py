@@ -37,7 +37,7 @@ class Monitor(Protocol):
     """Follows one node of the program through a run."""
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
-        """Pass an event to the program, and check its answer. Raises ClauseError.
+        """Pass an event to the program, and check its answer. Raises RuleViolationError.
 
         Return the node's state as the invariants should see it, and what the program sends.
         """

@@ -118,7 +118,10 @@ class Shadow(ABC, Generic[State]):
         self.sent: set[m.Send] = set()
 
     def step(self, node: Any, event: Event) -> tuple[State, m.Sends]:  # noqa: ANN401 - of this role
-        """Return the shadow after an event, and what the program sends. Raises ClauseError."""
+        """Return the shadow after an event, and what the program sends.
+
+        Raises RuleViolationError.
+        """
         sends = self.exchange(event)
         after, due = self.follow(node, event, sends)
         rule_ids = self.clauses(node, event, due)

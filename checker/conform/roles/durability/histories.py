@@ -112,7 +112,10 @@ class History:
         return self.workload.script(self.layout, lambda: self.states[-1])
 
     def take(self, step: Step) -> None:
-        """Let the node take a step, and check its answers. Raises ClauseError and ProgramError."""
+        """Let the node take a step, and check its answers.
+
+        Raises RuleViolationError and ProgramError.
+        """
         node = self._begin(step)
         if len(step) > 1:
             self._finish_concurrent_step(node, step, self._offer_all(node, step))
@@ -211,7 +214,7 @@ class History:
         """Send one event of a step with several, and record which states its answer leaves.
 
         `node` is the state before the step, and `begun` has the step's events so far. New messages
-        are added to `sent`. Raises ClauseError if no state explains them.
+        are added to `sent`. Raises RuleViolationError if no state explains them.
         """
         before = self._states_explaining(node, begun, sent)
         sends = self._offer(event).sends
@@ -228,7 +231,10 @@ class History:
         self._add_turn(before, after, sends)
 
     def _finish_concurrent_step(self, node: Node, step: Step, sent: list[m.Send]) -> None:
-        """Flush a step with several events. Raises ClauseError if a required message is missing."""
+        """Flush a step with several events.
+
+        Raises RuleViolationError if a required message is missing.
+        """
         if self._answers[-1].is_pending:
             self._offer_and_note(Flush(), node, step, sent)
         missing: list[m.Send] = []

@@ -65,7 +65,7 @@ class SlowRequests:
         self.fates = Fates(hold=self._is_held, lose=self._is_lost, repeat=self._is_repeated)
 
     def play(self) -> None:
-        """Play the run. Raises BreachError at its first violation."""
+        """Play the run. Raises ViolationError at its first violation."""
         dice, stage = self.dice, self.stage
         for _ in range(dice.randint(2, 6)):
             self._change()

@@ -56,7 +56,7 @@ class Bug:
 
     @property
     def protocol_bug(self) -> ProtocolBug | None:
-        """The flaw of the protocol behind this bug; None if the model has no such protocol bug."""
+        """The flaw of the protocol behind this bug; None if the model has no such flaw."""
         return _PROTOCOL_BUGS.get(self.name)
 
 

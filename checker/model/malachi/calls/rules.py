@@ -342,8 +342,8 @@ class Rules(Calls):
         reading.read_history, "history"
     )
 
-    # What callers decide. From here on, the docstring of each default has the rule and its spec
-    # rule.
+    # What callers decide. From here on, the docstring of each default states the decision and cites
+    # the specification.
     give_up: Callable[[Frontend, RangeId, Count], Frontend] = calling.give_up
     """Returns the frontend after one of its batches has failed."""
     is_planned_again: Callable[[bool, bool], bool] = calling.is_planned_again

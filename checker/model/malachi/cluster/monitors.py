@@ -1,7 +1,7 @@
 """Checks the invariants of the repairs on the cluster's internal events.
 
 Each monitor takes one kind of event, and yields the arguments of each case that it shows to its
-invariant. The invariant's rule names the repair that puts it in force.
+invariant. The invariant's spec rule names the repair that puts it in force.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator

@@ -1,8 +1,8 @@
 """Judges a run that is given as a stream of events, with the control plane and stores after each.
 
-    judge = RunJudge(mode="raft")
+    checker = RunChecker(mode="raft")
     for event, before, after in steps:
-        for broken in judge.check_event(event, before, after):
+        for broken in checker.check_event(event, before, after):
             print(broken.invariant.__name__, broken.findings)
 
 An event is a call of a frontend (`Event`), or what a store or somebody else does (`OuterEvent`). A

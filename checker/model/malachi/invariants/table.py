@@ -620,7 +620,7 @@ class Overrides(NamedTuple):
     trigger: Trigger | None = None
     """Additional events on which the invariant is checked."""
     only: Callable[[Subject], bool] | None = None
-    """A filter on the items to check, which drops those that another rule makes exceptions."""
+    """A filter on the items to check, which drops those that another spec rule exempts."""
     asks: Each | None = None
     """For an invariant about a read-only call, how a search makes that call in each state."""
 

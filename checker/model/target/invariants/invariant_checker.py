@@ -4,10 +4,9 @@ This is runtime verification with history variables. The `InvariantChecker` foll
 network, and keeps a `Truth`: the state of all disks, every version of the metadata, and every
 request with its reply. No node can see it.
 
-To check every invariant after every step would be slow, so the checker checks only what the step
-has touched. For example, when b2 stores a record of t/r0/s0, it checks the invariants about that
-segment's copies. When a frontend replies to a client, it checks those about that reply. A violation
-is called a `Violation` in the code.
+To check every invariant after every step would be slow, so it checks only what the step has
+touched. For example, when b2 stores a record of t/r0/s0, it checks the invariants about that
+segment's copies. When a frontend replies to a client, it checks those about that reply.
 
 A `Played` is one step that has happened: its action, the node that it reached, that node's state
 `before` it, and the messages `sent`. States are immutable, and a role keeps the same object for

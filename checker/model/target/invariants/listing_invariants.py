@@ -234,7 +234,7 @@ def no_record_expires_before_its_time(truth: Truth, change: Change) -> str | Non
 
 
 def _age_text(truth: Truth, topic: Topic, seal: Seal) -> str:
-    """Return the rule that shows a segment to be too young, if its topic limits the age."""
+    """Return the words that show a segment to be too young, if its topic limits the age."""
     max_age_ms = truth.policy_of(topic).retention.max_age_ms
     if max_age_ms is None:
         return ""

@@ -20,7 +20,7 @@ old work waiting for ever.
 The deadlines leave room for the choices that an implementation may make: one that asks the replicas
 one after the other is slower, and correct.
 
-Each `_demand...` method raises BreachError if its demand is not met, which ends the run. The
+A method that makes a demand raises ViolationError if it is not met, which ends the run. The
 `Truth` is the checker's record of the whole cluster, and its `terms` say what the cluster's
 revision of the protocol guarantees. A `Placement` is the reply to a successful produce, and a log's
 `head` is the range's active segment. `_round(())` plays a round in which no client sends a request.
@@ -173,7 +173,7 @@ class LivenessPhase:
         return [option for option in asked if option not in self._tried]
 
     def play(self) -> bool:
-        """Play the phase, and return whether liveness was required. Raises BreachError."""
+        """Play the phase, and return whether liveness was required. Raises ViolationError."""
         is_faultless = not self.player.played  # Nothing at all has happened before this phase.
         # A wrong clock is a fault too, so it ends here.
         for node, skew in sorted(self.network.skews.items()):
@@ -345,7 +345,7 @@ class LivenessPhase:
     def _demand(
         self, invariants: Iterable[Callable[[Truth, Subject], str | None]], subject: Subject
     ) -> None:
-        """Check some invariants on a subject, and raise BreachError if one is violated."""
+        """Check some invariants on a subject, and raise ViolationError if one is violated."""
         violations = list(violations_of(invariants, self.truth, subject))
         if not violations:
             return

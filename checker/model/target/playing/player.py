@@ -39,7 +39,7 @@ class Player:
         """The highest number that each client has given a request."""
 
     def do(self, action: Action) -> Played:
-        """Run an action that is possible. Raises BreachError if it violates an invariant."""
+        """Run an action that is possible. Raises ViolationError if it violates an invariant."""
         if isinstance(action, Ask):
             client, number = action.request
             self._numbers[client] = max(self._numbers[client], number)
@@ -67,6 +67,6 @@ class Player:
         return request
 
     def fail(self, *violations: Violation) -> None:
-        """End the run with these violations, by raising BreachError."""
+        """End the run with these violations, by raising ViolationError."""
         self.violations += violations
         raise ViolationError

@@ -109,7 +109,7 @@ def small_layout(
 
 
 class Stage:
-    """Plays requests and ticks on a `small_layout`. Any violation raises BreachError at once."""
+    """Plays requests and ticks on a `small_layout`. Any violation raises ViolationError at once."""
 
     def __init__(self, layout: Layout, roles: Roles = Roles()) -> None:
         self.player = Player(layout, roles)

@@ -8,7 +8,7 @@ overtaken by a whole failover, and then reaches a primary that has been fenced.
 
 Since many requests are under way at once, these runs find races between them. They seldom build a
 long history, which is what `episodes` is for. A run has up to three phases with faults, and each is
-followed by the liveness phase of `service`.
+followed by the `LivenessPhase`.
 """
 
 import heapq
@@ -137,7 +137,7 @@ class Drawer:
         self._victims = Victims(dice, player, mix)
 
     def play(self) -> None:
-        """Play the run. Raises BreachError at its first violation."""
+        """Play the run. Raises ViolationError at its first violation."""
         dice = self.dice
         tolerates_a_loss = self.layout.settings.replicas > self.player.losses.majority
         if dice.chance(NO_FAULTS):

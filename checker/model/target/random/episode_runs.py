@@ -7,7 +7,7 @@ An *episode* is a request, some ticks or a fault, together with the messages tha
    faults. Some runs then lose one broker after the other, with time for healing in between.
 2. Random episodes follow for some hundred steps. Each run has its own weights for them (swarm
    testing). For example, one run may have mostly partitions and repeated messages.
-3. The last faults hit, and the liveness phase of `service` checks that the cluster recovers.
+3. The last faults hit, and the `LivenessPhase` checks that the cluster recovers.
 """
 
 from collections.abc import Callable, Iterable
@@ -89,7 +89,7 @@ class EpisodeRun:
         self._weights = self._draw_weights()
 
     def play(self) -> None:
-        """Play a run from its beginning. Raises BreachError at its first violation."""
+        """Play a run from its beginning. Raises ViolationError at its first violation."""
         dice = self.dice
         if dice.chance(EARLY_PARTITION):
             dice.choice((self.episodes.partition, self.episodes.write_to_a_minority))()

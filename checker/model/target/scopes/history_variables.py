@@ -1,7 +1,7 @@
 """Checks the safety invariants in an exhaustive search, with the help of two history variables.
 
 Many invariants are about the past, such as "no acknowledged record is lost". A single run can
-simply remember its past, as `judge.InvariantChecker` does, but a search has only the current state.
+simply remember its past, as `InvariantChecker` does, but a search has only the current state.
 So each state gets two *history variables* (or ghost variables), which the roles cannot read:
 
 - `facts` has all versions of the metadata, the records that were written, how far clients were told

@@ -94,7 +94,7 @@ class TargetScope:
         if bounds.is_lossy:  # The covering search has to know all requests beforehand.
             roles = replace(roles, client=bypass)
         self.first = play_first(bounds.first, reader, roles)
-        """The run of the setup lines. Its `violations` are the violations that ended it, if any."""
+        """The run of the setup lines. Its `violations` are those that ended it, if any."""
         reader.retries = bounds.client_retries
         self.requests: list[Ask] = self._read(bounds.requests, Ask, "request")
         self.ticks: list[Fire] = self._read(bounds.ticks, Fire, "tick")

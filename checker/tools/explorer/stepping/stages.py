@@ -210,13 +210,9 @@ class ModelStepper:
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
-def next_task(variable: object) -> Task | None:
+def next_task(value: object) -> Task | None:
     """If a state component is a queue of a script's actions, return the next action; else None."""
-    return (
-        variable[0]
-        if isinstance(variable, tuple) and variable and isinstance(variable[0], Task)
-        else None
-    )
+    return value[0] if isinstance(value, tuple) and value and isinstance(value[0], Task) else None
 
 
 def is_fault(step: Step, before: Parts, after: Parts) -> bool:

@@ -109,7 +109,7 @@ function reason({ sentence, clauses, guards, place, code, is_defect }, index) {
       engine.site && link("Read it in the chapter", `${engine.site}${page}.html#${id}`)), "cite");
   const source = () => openText(place, make("p", "The marked lines ran in this step."),
     make("pre", code.map(([line, hasRun]) => make(hasRun ? "mark" : "span", `${line}\n`))));
-  // The chief reason gets the whole sentence of its clause, if it has only one.
+  // The chief reason gets the whole sentence of its rule, if it has only one.
   const rule = index === 0 && place && clauses.length === 1 && make("p clause", prose(clauses[0].sentence));
   return make(`div reason ${is_defect ? "defect" : ""}`,
     make("p", is_defect && make("b bad", "The defect: "), prose(sentence)),

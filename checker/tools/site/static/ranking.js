@@ -7,7 +7,7 @@ if (location.protocol === "file:") DOCUMENTATION_OPTIONS.SHOW_SEARCH_SUMMARY = f
 Scorer.score = ([page, title, anchor, , found]) => {
   const query = (new URLSearchParams(location.search).get("q") ?? "").trim().toLowerCase();
   const name = title.toLowerCase();
-  // First comes what the query names: a page by its title, or a clause or counterexample by its id.
+  // First comes what the query names: a page by its title, or a rule or counterexample by its id.
   if (name === query || (/\d/.test(query) && name.startsWith(`${query} `))) return Infinity;
   // Then the pages that are most about all its words. A part of a page has half the page's score.
   const stemmer = new Stemmer();

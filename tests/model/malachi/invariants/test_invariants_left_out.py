@@ -87,7 +87,7 @@ NOT_IN_RUN = NOT_IN_STREAMS | {
     ),
 }
 TRUE = [name for name, each in all_invariants().items() if not is_tempting(each)]
-"""The others are known to be false, and each checkers its finding."""
+"""The others are known to be false, and each is checked with its finding."""
 
 
 def by_name(listed):

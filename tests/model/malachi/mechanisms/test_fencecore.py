@@ -16,7 +16,7 @@ LATER = Segment(is_sealed=False, start=2, length=0)
 
 
 def only(model: Model, rule_id: str) -> Model:
-    """Return the model with the invariants of one rule."""
+    """Return the model with the invariants of one spec rule."""
     return replace(
         model, laws=tuple(invariant for invariant in model.laws if invariant.clause == rule_id)
     )

@@ -87,7 +87,7 @@ def test_records_survive_the_loss_of_all_three_first_disks_in_turn():
     for place, disk in enumerate(first):
         stage.do(LoseDisk(disk.broker))
         stage.coordinate()
-        # The precondition of the theorem: healing has finished before the next disk is lost.
+        # The premise of the theorem: healing has finished before the next disk is lost.
         for segment in stage.truth.listed():
             assert all(stage.truth.copy_on(each, segment) for each in segment.replicas)
         stage.produce(str(place))

@@ -1,4 +1,4 @@
-"""The checkers of parts, cursors, last pages, brokers, health, the sweep and costs.
+"""The invariants of parts, cursors, last pages, brokers, health, the sweep and costs.
 
 Each story passes with the reference, and then fails with a forged answer or without a guard.
 

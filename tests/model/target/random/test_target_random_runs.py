@@ -1,6 +1,6 @@
-"""What the random runs of the target protocol reach, and that a second judge agrees with them.
+"""What the random runs of the target protocol reach, and that a second checker agrees with them.
 
-The second judge, `verdict_of`, sees only the clients' requests and replies, as `lines_of` gives
+The second checker, `verdict_of`, sees only the clients' requests and replies, as `lines_of` gives
 them.
 """
 
