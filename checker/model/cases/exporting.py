@@ -15,12 +15,15 @@ from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 
 FORMAT_PAGE = "https://apalache-mc.org/docs/adr/015adr-trace.html"
 UNIT: Term = {"#tup": []}
+RELEASED_TAGS: Mapping[type, str] = {CommandResult: "Told"}
+"""The tags that differ from the name of their class. Readers of exported traces match on tags."""
 
 State = Mapping[str, object]
 
@@ -100,7 +103,8 @@ def encode_value(value: object) -> Term:  # noqa: C901, PLR0911 - one case for e
 def encode_variant(value: object, names: Sequence[str]) -> Term:
     """Encode an instance in the Informal Trace Format, tagged with the name of its class."""
     record: dict[str, Term] = {name: encode_value(getattr(value, name)) for name in names}
-    return {"tag": type(value).__name__, "value": record}
+    kind = type(value)
+    return {"tag": RELEASED_TAGS.get(kind, kind.__name__), "value": record}
 
 
 def _encode_bytes(value: bytes) -> Term:

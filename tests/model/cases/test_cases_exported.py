@@ -23,9 +23,11 @@ from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_case
 from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from malachi_model.spec.replies import Ok
 from tests.support.outputs.schemas import validator
 from tests.support.searches.toy_models import relay
 
@@ -215,6 +217,13 @@ def test_each_kind_of_value_has_an_encoding_in_the_trace_format(
     validator("itf").validate(trace)
     assert encode_value(value) == written
     assert trace["states"][0]["x"] == written
+
+
+def test_the_result_of_a_command_keeps_its_released_tag() -> None:
+    assert encode_value(CommandResult((), Ok())) == {
+        "tag": "Told",
+        "value": {"heard": [], "reply": {"tag": "Ok", "value": {}}},
+    }
 
 
 def test_a_counterexample_is_saved_as_a_case_a_state_trace_and_a_recording(
