@@ -145,20 +145,29 @@ class KindHint:
 
 
 def read_kind_hint(source: Path | io.RawIOBase) -> KindHint:
-    """Read a file up to its first event or header, and return what is known of the file's kind."""
+    """Return the kind that a file's first event or header suggests, or that the file is binary.
+
+    Reading usually stops at that line. But a case file (TOML) may quote such a line in a comment
+    or a string, so reading goes on while the text could be a case. If that lasts to the end of the
+    file, the hint is marked `is_quoted`. A file with no event or header gives an empty hint.
+    """
     prefix, size = bytearray(), 0
     kinds_seen: list[Kind] = []
     # The reader of the file's kind reports what cannot be read.
     with suppress(inputs.UnreadableError):
+        # `WHOLE_BYTES` limits one line. It is large, as a whole history may be on a single line.
         for _, line in chain.from_iterable(one_object_per_line(read_batches(source, WHOLE_BYTES))):
+            # A NUL means binary only near the start: in a line that begins within `HEAD` bytes.
             if size < HEAD and b"\0" in line:
                 return KindHint(is_binary=True)
             size += len(line)
+            # No case file is larger than `FILE_BYTES`, so no more is kept for the test for TOML.
             if size <= FILE_BYTES:
                 prefix += line
             if CLUE.search(line) and (kind := kind_of_line(line)):
                 kinds_seen.append(kind)
-                # Read on only while this may be a case file that quotes an event or a header.
+                # Stop once this cannot be a case. Each such line parses the prefix again, and
+                # `QUOTED` limits how often that happens.
                 if (
                     size > FILE_BYTES
                     or len(kinds_seen) > QUOTED

@@ -365,18 +365,24 @@ def pytest_collection_modifyitems(
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
     """Print the conformance level that each adapter reached, from the reports of all processes."""
-    reports = [each for found in terminalreporter.stats.values() for each in found]
-    ended = [dict(each.user_properties) for each in reports if is_final_report(each)]
-    judged = [each for each in ended if JUDGED in each]
-    left_out = {each[ID] for each in ended if JUDGED not in each}
-    for name in sorted({each[JUDGED] for each in judged}):
-        own = [each for each in judged if each[JUDGED] == name]
-        shown = [(each[LEVEL] or None, each[PROFILES].split("+")) for each in own]
-        seen = left_out.union(each[ID] for each in own)
-        reached = claim_in_words(claim_of_run(shown, seen))
-        terminalreporter.write_line(f"{name}; level reached: {reached}")
+    reports = [report for group in terminalreporter.stats.values() for report in group]
+    results = [dict(report.user_properties) for report in reports if is_final_report(report)]
+    # Only a scenario that was played has `JUDGED`, a label such as "my broker, tested at L3".
+    played = [result for result in results if JUDGED in result]
+    skipped_ids = {result[ID] for result in results if JUDGED not in result}
+    for label in sorted({result[JUDGED] for result in played}):
+        of_adapter = [result for result in played if result[JUDGED] == label]
+        levels_and_profiles = [
+            (result[LEVEL] or None, result[PROFILES].split("+")) for result in of_adapter
+        ]
+        # A skipped scenario does not apply to the adapter, so it does not make the test partial.
+        covered_ids = skipped_ids.union(result[ID] for result in of_adapter)
+        reached = claim_in_words(claim_of_run(levels_and_profiles, covered_ids))
+        terminalreporter.write_line(f"{label}; level reached: {reached}")
+    # The plugin ignores a file's setting `exhaustive` (read as "scopes"). Say so, or the level
+    # above would seem to include those tests.
     for path in terminalreporter.config.stash[PATHS]:
-        if judged and read_configuration(path).get("scopes"):
+        if played and read_configuration(path).get("scopes"):
             terminalreporter.write_line(
                 f"conform: not tested: `exhaustive` in {path.name}, which needs `conform run`"
             )

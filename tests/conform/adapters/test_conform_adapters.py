@@ -1,4 +1,8 @@
-"""The adapters that ship: a sample broker with a hash of its own, and skeletons to fill in."""
+"""The adapters that ship: a sample broker with a hash of its own, and skeletons to fill in.
+
+An adapter is the program through which the conformance suite calls a broker. A profile is a group
+of calls. At the level "L3", the suite compares replies, outgoing requests and internal state.
+"""
 
 import json
 import shutil
@@ -35,7 +39,11 @@ PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
 
 @pytest.mark.slow
 def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None:
-    """An implementation that shares no code with the reference, and neither hash nor ranking."""
+    """The sample shares no code with the reference, and hashes keys and ranks brokers its own way.
+
+    It plays each written scenario and two random ones for each of its profiles, except for those
+    that depend on Malachi's hash.
+    """
     limits = Limits(start_ms=120_000, turn_ms=60_000)
     bench = Bench(lambda: start_over_pipes([sys.executable, str(SAMPLE)], limits), limits)
     scenarios = [
@@ -76,7 +84,10 @@ def played(sample: str, name: str, folder: Path) -> ScenarioResult:
 def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
     produce: str, tmp_path: Path
 ) -> None:
-    """[ROL-11] The tally reaches the threshold where it is equal to it."""
+    """[ROL-11] A segment has to roll when its size equals the limit.
+
+    The edited sample rolls only above the limit. There is one scenario for each way to produce.
+    """
     limit = 'broker.options["segment_max_bytes"]'
     sample = changed(SAMPLE.read_text("utf-8"), f"total < {limit}", f"total <= {limit}")
 
@@ -157,6 +168,11 @@ TEXTS = {
 def test_a_skeleton_reads_and_writes_arbitrary_text(
     language: str, text: str, tmp_path: Path
 ) -> None:
+    """The text is sent as a topic's name and as the reason of a failure, and must come back intact.
+
+    The skeleton passes the name on in a command to the control plane, and returns our answer to
+    that command as its reply.
+    """
     skeleton = SKELETONS[language]
     if shutil.which(skeleton.program[0]) is None:
         pytest.skip(f"apt-get install {PACKAGES[skeleton.program[0]]}")
@@ -215,7 +231,7 @@ def test_the_skeleton_in_go_is_laid_out_as_its_formatter_does() -> None:
 def test_init_for_elixir_writes_the_adapter_of_a_checkout(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its one marked place is where the modules lie, and that has the usual place written in."""
+    """The Elixir adapter is complete: only the path in its configuration is marked "FILL IN"."""
     code = run(["conform", "init", "--lang", "elixir", str(tmp_path)])
 
     assert code == Exit.OK

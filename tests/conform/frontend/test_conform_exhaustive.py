@@ -1,4 +1,8 @@
-"""Every transition of a scope as a case, and the states that adapters take and fork."""
+"""Every transition of a scope as a case, and the states that adapters take and fork.
+
+A scope, such as "race", is a small cluster whose states can all be visited. A transition is one
+call of a frontend in one of those states. The level "L3" compares replies, requests and state.
+"""
 
 import re
 import sys
@@ -120,7 +124,7 @@ def test_the_exhaustive_suite_includes_committing_and_reading_group_offsets(gold
 
 @pytest.mark.slow
 def test_the_reference_passes_every_boundary_value_case() -> None:
-    """What the prover found: below, at and above the edge of each condition."""
+    """The suite "edges" has inputs just below, at and just above the boundary of each condition."""
     bench = bench_of(reference_adapter())
 
     cases = exhaustive_suite("edges", bench.welcome(), PROFILES)
@@ -289,7 +293,7 @@ def test_an_adapter_that_loads_views_as_command_logs_passes_the_exhaustive_suite
 
 
 def test_a_view_with_an_offset_gap_can_be_rebuilt_from_a_command_log() -> None:
-    """[RNG-16] A segment begins at the largest edge among those that its range lists."""
+    """[RNG-16] The second of three segments is deleted, so the view lacks the offsets 3 and 4."""
     told = view_of(
         registered(0, 0),
         sealed(0, 3),
@@ -306,7 +310,11 @@ def test_a_view_with_an_offset_gap_can_be_rebuilt_from_a_command_log() -> None:
 
 
 def test_an_unreachable_view_has_no_command_log() -> None:
-    """Two active segments of one range: no control plane has that."""
+    """No commands can build a view in which two segments of one range overlap.
+
+    A copy of the sealed segment 0 is added at offset 1. A transition that starts from this view
+    then needs a view that has no log.
+    """
     told = view_of(registered(0, 0), sealed(0, 3))
     (metadata,) = told.vnodes.values()
     other = replace(metadata.segments[segment(0)], start_offset=Offset(1))
@@ -322,6 +330,7 @@ def test_an_unreachable_view_has_no_command_log() -> None:
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["D09", "D19", "D21"])
 def test_a_wrong_broker_is_caught_by_some_transition(name: str) -> None:
+    """Each name is a broker with a seeded defect in a call that the scope "race" makes."""
     broker = faulty_broker_named(name)
     assert broker is not None
     bench = bench_of(broker.adapter())

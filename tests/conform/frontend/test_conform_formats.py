@@ -1,4 +1,7 @@
-"""Report files pass the standard validators of their formats, whatever an adapter prints."""
+"""Report files pass the standard validators of their formats, whatever an adapter prints.
+
+`summary` is a made-up run whose messages contain `HOSTILE`: markup and control characters.
+"""
 
 import json
 from dataclasses import replace
@@ -39,6 +42,7 @@ def test_a_sarif_file_keeps_to_the_schema_of_the_standard(is_whole: bool) -> Non
 
 @pytest.mark.parametrize("is_whole", [True, False])
 def test_a_junit_file_keeps_to_the_schema_of_jenkins(is_whole: bool, tmp_path: Path) -> None:
+    """The second scenario took 0.1 + 1/7 seconds, which has to be rounded to three places."""
     path = tmp_path / "junit.xml"
 
     junit.write_junit(timed(is_whole=is_whole), path)

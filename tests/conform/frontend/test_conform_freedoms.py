@@ -1,4 +1,8 @@
-"""Where the specification allows several behaviours, each passes, and anything else fails."""
+"""Where the specification allows several behaviours, each passes, and anything else fails.
+
+Each such choice is called a freedom. The level "L1" compares replies, "L2" also the requests that a
+frontend sends (its effects), and "L3" also its state.
+"""
 
 from dataclasses import replace
 
@@ -69,6 +73,8 @@ def named(name: str) -> Scenario:
 
 @pytest.mark.slow
 def test_a_produce_may_open_all_heads_before_it_sends_a_batch() -> None:
+    """A frontend may register the active segments of all ranges before it sends any batch."""
+
     def produce(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         groups = group_by_range(front, args)
         return (
@@ -83,7 +89,10 @@ def test_a_produce_may_open_all_heads_before_it_sends_a_batch() -> None:
 
 
 def test_a_page_may_end_at_the_frontends_own_counter() -> None:
-    """What a store holds above it was never acknowledged here, and the next read answers eof."""
+    """A frontend may stop a read at the last offset that it knows, even if the store has more.
+
+    It never acknowledged the records beyond. A frontend that always returns no records still fails.
+    """
 
     class Known(Forwarder):
         def __init__(self, front: Frontend, effects: Effects) -> None:
@@ -108,6 +117,11 @@ def test_a_page_may_end_at_the_frontends_own_counter() -> None:
 
 
 def test_a_heal_may_reorder_segments_but_not_the_commands_of_one_segment() -> None:
+    """`apart` moves two segments once each, and `same` moves one segment twice.
+
+    Reversing the order of the segments passes. Reversing the two moves of one segment fails.
+    """
+
     def backwards(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         commands = [each for group in reversed(group_by_segment(front, args)) for each in group]
         return OPERATIONS["apply_heal_reply"].run(front, {"commands": commands}, effects)
@@ -177,6 +191,8 @@ def test_reading_from_a_broker_without_a_replica_fails() -> None:
 
 @pytest.mark.parametrize("level", ["L1", "L2", "L3"])
 def test_a_broker_that_accepts_invalid_options_is_not_checked_further(level: str) -> None:
+    """This `open` corrects invalid options instead of refusing them, which passes at each level."""
+
     def open_(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         given = {**args, "brokers": args["brokers"] or (Broker("b1"),)}
         given = {**given, "replication_factor": max(1, args["replication_factor"])}

@@ -1,4 +1,8 @@
-"""A known bug of Malachi is one cause with its name, however many walks show it."""
+"""A known bug of Malachi is one cause with its name, however many walks show it.
+
+A walk is a stored random scenario, chosen here by its number. A result's `finding` is its first
+mismatch with the reference, in replies, requests or state (the level "L3").
+"""
 
 from dataclasses import replace
 from datetime import date
@@ -118,6 +122,7 @@ def test_the_report_has_one_cause_for_a_bug_and_names_it(gap):
 
 @pytest.mark.slow
 def test_a_list_that_was_written_without_the_walks_covers_the_bug_in_them(gap, tmp_path):
+    """Known failures written from the bug's two scenarios tolerate the two walks too."""
     path = tmp_path / "known.toml"
     path.write_text(known_failures_toml(weighed(gap[: len(GAP)]), {}, (), TODAY), "utf-8")
 
@@ -143,6 +148,7 @@ def test_an_entry_with_the_own_cause_of_a_walk_still_covers_it(gap):
     ],
 )
 def test_a_walk_that_is_played_alone_is_traced_to_its_bug(bug, adapter, walk):
+    """Each adapter has the named bug, and fails the numbered walk because of it."""
     (result,) = results_of(adapter(), walks=[walk], shrink=True)
 
     assert result.finding.bug == bug

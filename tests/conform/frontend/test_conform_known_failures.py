@@ -1,4 +1,7 @@
-"""Known failures by cause: written by a run, and expected by the next."""
+"""Known failures by cause: written by a run, and expected by the next.
+
+D09 is a seeded defect: a seal can raise the frontend's offset counter, but never lowers it.
+"""
 
 from pathlib import Path
 
@@ -25,6 +28,11 @@ WRONG = ("--", *SERVE, "--wrong", "D09")
 def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """A written entry tolerates exactly the failures that it was written from.
+
+    Writing it again keeps the reason that the user has filled in. The run fails if the defect shows
+    in a further scenario, and also if the listed scenarios pass, as they do on the reference.
+    """
     path = tmp_path / "known.toml"
     few = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
     every = (*few, "--only", "core-headers-count", "--known", str(path))
@@ -101,6 +109,7 @@ def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, go
 
 @pytest.mark.slow
 def test_a_reason_that_is_written_during_a_run_is_kept(tmp_path):
+    """The adapter's wrapper edits the file after the run has started, as a user might."""
     path = tmp_path / "known.toml"
     command = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
     assert run([*command, "--write-known", str(path), *WRONG]) == Exit.BROKEN

@@ -50,6 +50,10 @@ def test_a_new_adapter_in_every_language_has_the_first_verdict_of_the_page(
 
 
 def test_the_oracles_of_the_guide_work_in_a_new_adapter(tmp_path: Path) -> None:
+    """The guide's Python block is pasted into a new adapter, before the two lines that start it.
+
+    The adapter then answers where a key belongs (`position`) and how brokers are ordered (`rank`).
+    """
     assert run(["conform", "init", "--lang", "python", str(tmp_path)]) == Exit.OK
     adapter = tmp_path / "adapter.py"
     lines = adapter.read_text("utf-8").splitlines(keepends=True)
@@ -117,6 +121,7 @@ def row_of(operation):
 
 
 def test_the_table_of_calls_lists_every_call_on_the_wire():
+    """The rows are compared without their last column and their notes on case files."""
     calls = sorted(OPERATIONS.values(), key=lambda each: PROFILES.index(each.profile))
     page = (DOCS / "reference" / "calls.md").read_text("utf-8")
     table = re.sub(r"(none)?; in files: [^|]* \|", " |", section(page, "Calls of a frontend"))

@@ -1,4 +1,7 @@
-"""Brokers with their own hash: each run asks them where keys and segments belong."""
+"""Brokers with their own hash: each run asks them where keys and segments belong.
+
+The calls `position` and `rank`, which answer those questions, are the adapter's oracles.
+"""
 
 import zlib
 from collections.abc import Iterator
@@ -108,6 +111,8 @@ def test_an_adapter_may_change_its_hash_between_runs() -> None:
 
 
 def test_a_hash_that_changes_within_a_run_is_a_wrong_effect() -> None:
+    """The salt changes at each produce, so the broker's requests contradict its oracles."""
+
     class Fickle(Hashing):
         def handle(self, message: Message, effect: AnswerFun) -> Message | None:
             if message["type"] == "call" and message["op"] == "produce":
@@ -122,7 +127,10 @@ def test_a_hash_that_changes_within_a_run_is_a_wrong_effect() -> None:
 
 @pytest.mark.parametrize("at", [0, 1])
 def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> None:
-    """[PRD-7] The ranges behind the one that fails are placed as well, if they come first."""
+    """[PRD-7] A produce may take its two ranges in reverse order, even if a failed batch ends it.
+
+    The harness cannot know which range comes first, so it asks for the replicas of both.
+    """
     operation = OPERATIONS["produce"]
     assert operation.grouped is not None
     run_groups, route = operation.grouped.run, operation.grouped.route

@@ -1,4 +1,8 @@
-"""A broker that reads the source another way passes; one with a mismatch is named."""
+"""A broker that reads the source another way passes; one with a mismatch is named.
+
+A reading is an allowed variant of a call, where Malachi's design document is ambiguous. A head is
+the active segment that a frontend has cached for a range.
+"""
 
 import tomllib
 
@@ -31,7 +35,7 @@ SWEPT = (
 )
 
 
-def told(*commands):
+def control_plane_steps(*commands):
     """Steps that send these commands directly to the control plane."""
     return [f"authority_command command = {each}" for each in commands]
 
@@ -53,45 +57,53 @@ WRITTEN = [
 ]
 """How every run begins: s0 holds a record, and its roll is owed."""
 DELETE, SPLIT = f'["delete_segment", {S0}]', '["split_range", ["t", 0]]'
-MUTE = f"seed_unrecovered_range {RANGE}, min_seq = 1"
+MARK_END_UNKNOWN = f"seed_unrecovered_range {RANGE}, min_seq = 1"
 SWEEPING = ["restart", f"request_rolls {SWEPT}"]
-AHEAD = [*SWEEPING, *told(SEAL, successor()), "put_cache", f"produce {RECORD}"]
-EXPIRED = [*told(SEAL, successor(), DELETE), "refresh"]
+AHEAD = [*SWEEPING, *control_plane_steps(SEAL, successor()), "put_cache", f"produce {RECORD}"]
+EXPIRED = [*control_plane_steps(SEAL, successor(), DELETE), "refresh"]
 KEYS = ("a", "", "a")
 """After the first record, one of the other child, one of its own, and one of the other again."""
 RUNS = {
-    "treat_guess_as_end": ["restart", f"produce_plan {RECORD}", MUTE],
+    "treat_guess_as_end": ["restart", f"produce_plan {RECORD}", MARK_END_UNKNOWN],
     "set_counter_after_refusal": [*AHEAD, f"forget_sealed {RANGE}, segment = {S0}, end_offset = 1"],
     "set_counter_after_heal": [*AHEAD, f"apply_heal commands = [{SEAL}]"],
     "heal_caching_only_successes": [
-        *told(SEAL, DELETE),
+        *control_plane_steps(SEAL, DELETE),
         f'apply_heal commands = [["set_segment_replicas", {S0}, ["b2"]]]',
     ],
-    "request_rolls_unchecked": [*told(SEAL), *SWEEPING],
-    "roll_head_even_if_sealed": [*told(SEAL), "put_cache", f"active_roll {RANGE}"],
+    "request_rolls_unchecked": [*control_plane_steps(SEAL), *SWEEPING],
+    "roll_head_even_if_sealed": [*control_plane_steps(SEAL), "put_cache", f"active_roll {RANGE}"],
     "produce_keeping_sealed_head": [f"store_fence segment = {S0}", f"produce {RECORD}"],
-    "keep_retired_heads": [*told('["seal_topic", "t"]'), "refresh"],
+    "keep_retired_heads": [*control_plane_steps('["seal_topic", "t"]'), "refresh"],
     "keep_unlisted_heads": EXPIRED,
     "keep_unlisted_heads keep_rolls_of_cached_heads": EXPIRED,
     "keep_roll_if_head_lacks_replicas": [
         *SWEEPING,
-        *told(SEAL, successor("[]"), DELETE),
+        *control_plane_steps(SEAL, successor("[]"), DELETE),
         "refresh",
     ],
-    "copy_listed_replicas_to_heads": [*told(f'["set_segment_replicas", {S0}, ["b2"]]'), "refresh"],
+    "copy_listed_replicas_to_heads": [
+        *control_plane_steps(f'["set_segment_replicas", {S0}, ["b2"]]'),
+        "refresh",
+    ],
     "read_whole_pages": [
         *(f'produce topic = "t", records = [{{key = "{key}", value = "v"}}]' for key in KEYS),
-        *told(f'["seal_segment", {S0}, 4, 160, 7]', SPLIT),
+        *control_plane_steps(f'["seal_segment", {S0}, 4, 160, 7]', SPLIT),
         "refresh",
         'read_consume range = ["t", 1], cursor = "start", max = 2',
     ],
     "report_expired_starts": [
-        *told(SEAL, successor(), f'["seal_segment", {S1}, 1, 40, 8]', SPLIT, DELETE),
+        *control_plane_steps(SEAL, successor(), f'["seal_segment", {S1}, 1, 40, 8]', SPLIT, DELETE),
         "restart",
         consume(1),
     ],
     "keep_cursor_before_expired": [*EXPIRED, consume(0)],
-    "refuse_if_ancestor_unrecovered": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
+    "refuse_if_ancestor_unrecovered": [
+        *control_plane_steps(SEAL, SPLIT, DELETE),
+        "restart",
+        MARK_END_UNKNOWN,
+        consume(1),
+    ],
 }
 """For each reading a run whose last call it changes."""
 BY_NAME = {each.function.__name__: each for each in READINGS}
@@ -146,21 +158,28 @@ def test_another_reading_passes_over_the_wire_and_in_a_recording(names, tmp_path
             "an-empty-segment-hides-a-loss",
             empty_seal_hides_a_loss,
             [
-                *told(SEAL, successor(), f'["seal_segment", {S1}, 0, 0, 8]', SPLIT, DELETE),
+                *control_plane_steps(
+                    SEAL, successor(), f'["seal_segment", {S1}, 0, 0, 8]', SPLIT, DELETE
+                ),
                 "refresh",
             ],
         ),
         (
             "passes-an-unrecovered-ancestor",
             unknown_end_served,
-            [*told(SEAL, SPLIT), "restart", MUTE],
+            [*control_plane_steps(SEAL, SPLIT), "restart", MARK_END_UNKNOWN],
         ),
     ],
 )
 def test_a_mismatch_fails_over_the_wire_and_is_named_in_a_recording(
     deviation, fault, steps, tmp_path
 ):
-    """[RDG-20, RDG-41]"""
+    """[RDG-20, RDG-41] A faulty `read_consume` reads a child of a split range.
+
+    In the first case, the parent's record has expired before an empty segment. In the second, the
+    parent's end is unknown. The conformance run fails, and the replay of a recording names the
+    known deviation.
+    """
     case = case_of([*steps, consume(1)])
     lines = recorded(case, fault)
     # The known deviation excuses only the implementation that it is listed for.
@@ -181,7 +200,11 @@ def keep_unlisted_heads_of_other_topics(original, front):
 
 @pytest.mark.parametrize("level", ["L2", "L3"])
 def test_a_frontend_drops_every_expired_head_or_none(level):
-    """[RFR-36] Below L3, the next produce shows what it did. A restart changes nothing."""
+    """[RFR-36] A frontend may keep or drop heads that have expired, but has to be consistent.
+
+    A head expires in the topic t and, after a restart, one in u. Dropping only the first fails: at
+    the level L3 in the compared state, and at L2 in the requests of the next produce.
+    """
     first = [*EXPIRED, f"produce {RECORD}"]
     second = [each.replace('"t"', '"u"') for each in (*WRITTEN, *first)]
     case = of_text("own", case_of([*first, *second]))

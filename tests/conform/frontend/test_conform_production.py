@@ -1,4 +1,8 @@
-"""A broker like the one in production passes where it is right, and fails where it does harm."""
+"""A broker like the one in production passes where it is right, and fails where it does harm.
+
+The level "L1" compares replies, "L2" also outgoing requests, and "L3" also the state. Ids such as
+F23 name findings: counterexamples of known bugs. A walk is a random scenario.
+"""
 
 from datetime import date
 
@@ -97,6 +101,7 @@ def test_each_defect_of_the_production_like_broker_is_reported_once(played, gold
 
 
 def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
+    """The number of records in a request to a store (`effect.max`) is never a failure's cause."""
     findings = [each.finding for each in played.values() if each.finding is not None]
 
     assert findings
@@ -163,6 +168,10 @@ def test_a_run_tells_of_open_bugs_and_does_not_fail_for_them(capsys, golden) -> 
 
 @pytest.mark.slow
 def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what_to_do(tmp_path):
+    """Known failures are written from the scenarios in `FAULTS`, and applied to the stored walks.
+
+    They cover failures there too, and the report suggests `--write-known` once.
+    """
     bench, today, path = bench_of(newest()), date(2027, 1, 1), tmp_path / "known.toml"
     listed = [run_scenario(bench, shipped_scenario(each), "L3", shrink=False) for each in FAULTS]
     weighed = [compare_with_known(each, {}, today) for each in listed]

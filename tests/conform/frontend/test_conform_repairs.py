@@ -1,4 +1,8 @@
-"""Brokers with repairs: `conform` and `cluster` find out which, allow them, and can demand them."""
+"""Brokers with repairs: `conform` and `cluster` find out which, allow them, and can demand them.
+
+A repair is our fix for a known bug of Malachi, and a probe is a scenario that detects a repair. The
+level "L1" compares only replies, and "L3" also requests and state. `SERVE` runs the reference.
+"""
 
 import jsonschema_rs
 import pytest
@@ -56,6 +60,7 @@ def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
 
 @pytest.mark.slow
 def test_a_bug_is_closed_by_its_repairs_alone():
+    """`keep-edge` and its prerequisites close these four bugs, and affect no other."""
     before, after = statuses(with_repairs()), statuses(with_repairs("keep-edge"))
 
     assert before.keys() == {each.name for each in PROTOCOL_BUGS}
@@ -66,6 +71,8 @@ def test_a_bug_is_closed_by_its_repairs_alone():
 
 
 def test_a_closed_bug_names_its_finding_that_needs_another_repair():
+    """`read-horizon` closes the bug, but one of its counterexamples, F31, needs a second repair."""
+
     def reason(*repairs):
         found = bug_verdicts(with_repairs(*repairs).detect_repairs("L3"))
         return next(each.reason for each in found if each.protocol_bug == "uncommitted-read")
@@ -75,6 +82,7 @@ def test_a_closed_bug_names_its_finding_that_needs_another_repair():
 
 
 def test_no_bug_is_open_with_all_repairs_and_none_of_a_store_is_closed():
+    """A test of a frontend cannot see whether the two bugs of the stores are fixed."""
     found = statuses(with_repairs(*EVERY))
 
     assert "open" not in found.values()
@@ -83,6 +91,10 @@ def test_no_bug_is_open_with_all_repairs_and_none_of_a_store_is_closed():
 
 @pytest.mark.slow
 def test_a_broker_with_all_repairs_passes_without_declaring_them():
+    """The harness detects the repairs by itself.
+
+    The sample is every fourth written scenario, and two random ones.
+    """
     bench = with_repairs(*EVERY)
     scenarios = [*shipped_scenarios()[::4], walk("mixed", 1), walk("recover", 0)]
 
@@ -97,6 +109,7 @@ def test_a_broker_with_all_repairs_passes_without_declaring_them():
 @pytest.mark.parametrize("repairs", [(), EVERY])
 @pytest.mark.parametrize("name", ["D03", "D09", "D30", "D33", "D55"])
 def test_repairs_do_not_excuse_a_defect(name, repairs):
+    """After repairs are detected, a seeded defect still fails a scenario that makes its call."""
     broker = faulty_broker_named(name)
     bench = bench_of(broker.adapter(repairs if name in {"D03", "D09"} else ()))
     bench.detect_repairs("L3")
@@ -125,6 +138,7 @@ def test_the_messages_of_a_repaired_broker_fit_the_schema():
 
 @pytest.mark.slow
 def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys, golden):
+    """`pass-closed` is demanded, but the adapter has only `open-at-edge` and its prerequisite."""
     only = ["--only", "repair-*", "--only", "cross-a-refused-*"]
     served = [*SERVE, "--repairs", "open-at-edge"]
 
@@ -153,6 +167,7 @@ def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
     ("has", "demanded", "rule_ids"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
 )
 def test_a_cluster_demands_its_repairs_of_an_adapter(has, demanded, rule_ids):
+    """An adapter plays two of three frontends in one random run, and fails if it lacks a repair."""
     remote = AdapterMember(with_repairs(*has), demanded)
     members = [remote, remote, LocalMember(repairs=demanded)]
     campaign = Campaign(members, Shape(actions=30, repairs=demanded))

@@ -1,4 +1,9 @@
-"""The contents of the reports of a conformance run, in each format."""
+"""The contents of the reports of a conformance run, in each format.
+
+`summary()` has seven results: 0 passes, 1 has a wrong reply, 2 exits, 3 is unsupported, 4 is flaky,
+5 is a known failure, and 6 is listed as one but passes. So 1, 2, 4 and 6 fail the run. The levels
+go from "L0" (only the form of messages) over "L1" (replies) to "L3" (requests and state too).
+"""
 
 import json
 import re
@@ -164,7 +169,11 @@ def test_every_outcome_that_may_be_wrong_has_a_rule_of_sarif() -> None:
 def test_a_result_of_sarif_lies_in_a_file_of_the_repository(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """GitHub drops what lies in no file, and takes paths from the root of the repository."""
+    """GitHub shows a result only if it names a file, by its path from the repository's root.
+
+    Of `files`, only the adapter both exists and is inside the repository. A scenario that has a
+    file of its own is reported there instead.
+    """
     root, folder = tmp_path / "root", tmp_path / "root" / "my port"
     folder.mkdir(parents=True)
     (root / ".git").mkdir()
@@ -339,6 +348,7 @@ def test_a_stream_of_events_reads_back(tmp_path: Path) -> None:
 def test_a_malformed_events_file_is_refused_in_one_line(
     tmp_path: Path, dropped: int | None, added: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """The file lacks its footer (-1) or a result (3), or has an invalid line added."""
     path = streamed(tmp_path / "events", summary())
     lines = path.read_text().splitlines()
     if dropped is not None:
@@ -411,6 +421,10 @@ def test_each_claim_that_the_releases_stored_is_put_in_words(claim, words):
 
 @pytest.mark.slow
 def test_a_profile_that_stays_at_l0_names_a_scenario_that_fails_at_l1(capsys):
+    """The seeded defect D09 first shows in the state.
+
+    The report points to its later wrong reply.
+    """
     scenario = "roll-the-counter-is-set-back"
     served = ["--", *SERVE, "--wrong=D09"]
 

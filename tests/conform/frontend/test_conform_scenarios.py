@@ -1,4 +1,8 @@
-"""The named scenarios together: each rule, each reply and each answer of an effect is in one."""
+"""The named scenarios together: each rule, each reply and each answer of an effect is in one.
+
+An effect is a request that a frontend sends during a call. The "unobserved" list names the rules
+and replies that no scenario shows, each with a reason.
+"""
 
 from collections import Counter
 from functools import cache
@@ -98,7 +102,7 @@ def test_each_reply_is_answered_in_a_scenario_or_has_a_reason_not_to_be() -> Non
 
 
 def test_each_argument_of_a_call_is_given_in_a_scenario() -> None:
-    """One that a call has gained later is left out of messages where it says nothing."""
+    """Newer arguments are omitted at their defaults, so some scenario has to set each of them."""
     given = {
         (message["op"], name)
         for _, message in said()

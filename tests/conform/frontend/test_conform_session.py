@@ -1,4 +1,8 @@
-"""Runs in this process: the reference fits, and a mismatch is reported at its first message."""
+"""Runs in this process: the reference fits, and a mismatch is reported at its first message.
+
+An effect is a request that a frontend sends during a call. The level "L1" compares replies, "L2"
+also effects, and "L3", the default, also the state.
+"""
 
 from dataclasses import replace
 
@@ -78,6 +82,8 @@ def test_a_wrong_reply_is_named_with_the_allowed_one_and_its_rule() -> None:
 
 
 def test_a_wrong_effect_is_named_before_the_reply() -> None:
+    """The faulty produce registers its first segment with the number 7 instead of 0."""
+
     def late(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         return OPERATIONS["produce"].run(
             replace(front, sequences=front.sequences.set(ROOT, Sequence(7))), args, effects
@@ -103,6 +109,8 @@ def test_a_reply_that_comes_before_its_effects_is_a_missing_effect() -> None:
 
 
 def test_a_wrong_state_is_named_by_its_part() -> None:
+    """The faulty produce does not advance its offset counter."""
+
     def careless(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         changed, reply = OPERATIONS["produce"].run(front, args, effects)
         return replace(changed, offsets=front.offsets), reply
@@ -138,7 +146,10 @@ def test_a_wrong_effect_is_not_judged_at_l1() -> None:
 
 
 def test_the_ranges_of_a_produce_may_come_in_any_order() -> None:
-    """[PRD-7] The protocol leaves to a broker what the reference does in ascending order."""
+    """[PRD-7] The reference takes the ranges in ascending order.
+
+    The reverse passes, even if a batch fails.
+    """
     operation = OPERATIONS["produce"]
     assert operation.grouped is not None
     run_groups, route = operation.grouped.run, operation.grouped.route
@@ -162,6 +173,7 @@ def test_the_ranges_of_a_produce_may_come_in_any_order() -> None:
 
 
 def test_a_lost_answer_keeps_the_view_and_may_have_been_applied() -> None:
+    """The control plane creates the topic, but its answer times out. The frontend then retries."""
     lost = replace(created(), faults=(Injected("command", 0, Failed("timeout"), is_applied=True),))
 
     assert judged(opened(), lost, created(), produced(b"a")) is None
@@ -215,14 +227,14 @@ def test_two_brokers_share_the_control_plane_and_the_stores() -> None:
 
 
 def test_options_outside_their_domain_may_be_refused_by_a_crash() -> None:
-    """[PLC-2] A language without refusals raises."""
+    """[PLC-2] An `open` without brokers may be refused or raise, and a valid one can follow."""
     empty = opened(brokers=())
 
     assert judged(empty, opened()) is None
 
 
 def test_another_offset_in_an_answer_is_adopted() -> None:
-    """[PRD-23] The primary's word counts."""
+    """[PRD-23] The frontend continues from the offset that the primary reports."""
     # The batch is stored (True), but the answer says that its last offset is 41.
     moved = replace(produced(b"a"), faults=(Injected("replicate", 0, Appended(Offset(41)), True),))
 
@@ -230,6 +242,8 @@ def test_another_offset_in_an_answer_is_adopted() -> None:
 
 
 def test_the_report_of_a_mismatch_has_all_its_details(golden) -> None:
+    """The faulty `adopt_offsets` replies "ok" without moving its offset counter."""
+
     def early(front: Frontend, _args: Arguments, _effects: Effects) -> Answered:
         return front, Ok()
 

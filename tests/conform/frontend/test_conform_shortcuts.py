@@ -50,6 +50,7 @@ REFUSABLE = (
     [*((op, is_done_already) for op in REPEATABLE), *((op, is_refused) for op in REFUSABLE)],
 )
 def test_a_command_that_is_answered_from_an_old_view_fails(op, is_skipped):
+    """In the mode "raft", a frontend's cached metadata can be stale, which exposes the shortcut."""
     stale = (each for each in shipped_scenarios() if each.backend.mode == "raft" and op in each.ops)
 
     findings = (judged(each, **{op: with_shortcut(op, is_skipped)}) for each in stale)

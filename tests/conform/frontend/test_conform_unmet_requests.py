@@ -48,6 +48,7 @@ def conform(options):
     ],
 )
 def test_an_option_of_which_nothing_ran_prevents_a_pass(options, unmet, capsys):
+    """`options` narrows the selection so that it excludes all that the option `unmet` asks for."""
     assert conform(f"{options} {unmet}") == Exit.NOTHING
     assert f"\nUNDECIDED: {unmet}: " in capsys.readouterr().out
 
@@ -65,6 +66,7 @@ def test_an_option_of_which_nothing_ran_prevents_a_pass(options, unmet, capsys):
     ],
 )
 def test_a_rerun_passes_and_names_what_it_left_out(options, named, capsys):
+    """`--only` with one exact name repeats a scenario, so unmet options are only mentioned."""
     assert conform(options) == Exit.OK
     assert f"Not tested: {named}" in capsys.readouterr().out
 

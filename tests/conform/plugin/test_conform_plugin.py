@@ -1,4 +1,8 @@
-"""The pytest plugin makes each scenario a test, and is inactive unless it is configured."""
+"""The pytest plugin makes each scenario a test, and is inactive unless it is configured.
+
+`SERVE` runs the reference. `WRONG` has a seeded defect, which fails the scenario `ONE` and passes
+`OTHER`. Conformance levels go from "L0" (well-formed messages only) to "L3" (everything matches).
+"""
 
 import json
 import re
@@ -75,6 +79,7 @@ def test_without_an_adapter_the_plugin_collects_and_imports_nothing(
 
 @pytest.mark.slow
 def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pytester) -> None:
+    """Ten `plan-*` scenarios and `ONE` become tests, which `-k` selects by name or by rule."""
     configured(pytester, SERVE, "plan-*", ONE)
 
     whole = asked(pytester, CONFIG)
@@ -200,6 +205,10 @@ until = {until}
 def test_a_known_failure_is_an_xfail_only_while_its_entry_matches(
     pytester: pytest.Pytester, golden
 ) -> None:
+    """Only the first entry matches.
+
+    The second has expired, the third has another signature, and the scenario of the fourth passes.
+    """
     signature = "fail/state record_seal state.offsets"
     entries = (
         {"id": ONE, "signature": signature, "until": "2999-01-01"},

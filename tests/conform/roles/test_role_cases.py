@@ -1,4 +1,8 @@
-"""Cases of the target that people have edited: what does not happen in one is no pass."""
+"""Cases of the target that people have edited: what does not happen in one is no pass.
+
+A case is a run in a TOML file. Here its first six steps produce one record, so an added step is
+step 7. The nodes are the client p1, frontend f1, vnode v1, store b1 and coordinator c1.
+"""
 
 import pytest
 
@@ -71,6 +75,10 @@ def write_case(folder, *more, setting=""):
     ],
 )
 def test_a_step_that_can_happen_with_no_program_is_refused(step, command, tmp_path, capsys):
+    """Each step is impossible for any implementation.
+
+    For example, it names an unknown node, or delivers a message a second time.
+    """
     assert run([*command, write_case(tmp_path, step)]) == Exit.USAGE
 
     (line,) = capsys.readouterr().err.splitlines()

@@ -1,4 +1,8 @@
-"""`conform run`, `serve` and `init` with `--role`, and the lines that they exchange."""
+"""`conform run`, `serve` and `init` with `--role`, and the lines that they exchange.
+
+A role is a kind of node in the target protocol: store, vnode, frontend or coordinator. In a
+transcript, ">" marks a line to the program and "<" a line from it.
+"""
 
 import io
 import json
@@ -67,6 +71,7 @@ def test_the_manual_has_valid_lines():
 
 
 def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path):
+    """A new server gets c1's recorded input, repeats its answers, and rejects an added `{}`."""
     programs = programs_of("coordinator", tmp_path)
     play(programs, "lost-view")
     lines = [(who, it) for who, it in programs.lines if "c1" in (it["src"], it["dest"])]
@@ -81,6 +86,10 @@ def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path
 
 @pytest.mark.slow
 def test_a_failure_of_a_process_is_saved_and_played_again(tmp_path, capsys):
+    """The frontend has the seeded defect T22.
+
+    The printed command fails on it, not on the reference.
+    """
     program = [*SERVE, "frontend", "--wrong", "T22"]
     selected = ["--only", "repeated-request-after-a-restart", "--no-shrink"]
     files = ["--save", str(tmp_path), "--junit", str(tmp_path / "junit.xml")]
@@ -132,6 +141,11 @@ def test_a_program_that_misbehaves_gets_one_line_and_a_saved_run(code, words, tm
 
 @pytest.mark.parametrize("saves", [False, True])
 def test_a_run_that_ends_in_a_malformed_line_is_played_again(saves, tmp_path, capsys, monkeypatch):
+    """The store answers `Replicate` with `{}`.
+
+    The printed command fails until that patch is undone.
+    """
+
     class Babbling(RoleServer):
         def exchange(self, message):
             return {} if message["body"]["type"] == "Replicate" else super().exchange(message)
@@ -191,6 +205,10 @@ def test_the_listed_runs_can_be_selected(role, capsys):
 @pytest.mark.parametrize("command", [["run", "--only=plan-*"], ["smoke"]], ids=["run", "smoke"])
 @pytest.mark.parametrize(("file", "role"), [("vnode.py", "vnode"), ("main.py", "ROLE")])
 def test_a_role_that_is_given_as_an_adapter_gets_its_command(command, file, role, tmp_path, capsys):
+    """The user forgot `--role`.
+
+    The error suggests it, and guesses the role from the file's name.
+    """
     (tmp_path / file).write_text(role_skeleton("vnode"), "utf-8")
     program = [sys.executable, "-S", str(tmp_path / file)]
 

@@ -1,4 +1,9 @@
-"""The runs that were made of surviving mutants, and the watch that finds them."""
+"""The runs that were made of surviving mutants, and the watch that finds them.
+
+A mutant is one of the target's roles with one small automatic edit. For mutants that the other runs
+missed, a failing run is stored, whose `about` text names them. A frozen revision is an earlier
+version of the protocol, whose source is archived.
+"""
 
 import re
 from functools import partial
@@ -73,7 +78,10 @@ def mutants_of_frozen_roles(revision, names, folder):
 
 
 def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path):
-    """A file keeps the name that its mutant had then, and its `about` has today's name."""
+    """A run stored for an earlier revision still fails on the mutant of that revision's source.
+
+    The mutant is found by the run's name, because `about` names the mutant of today's source.
+    """
     revisions = {name: revision_of(case_named(name)) for name in case_names()}
     frozen_revisions = set(revisions.values()) - {LATEST}
 
@@ -87,12 +95,16 @@ def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path
 
 
 def test_a_mutant_that_is_not_reported_as_differing_sends_the_same_messages(mutants):
-    some = [name for name in mutants if name.startswith("store:replicate:")]
-    true = play_seed(2).player.network.sent
+    """`MutantWatch` tells which mutants would behave differently in the random run with seed 2.
 
-    differing = MutantWatch(map(mutants.get, some)).differing_in(partial(play_seed, 2), some)
+    Each of the others is then really run, and has to send what the unchanged store sent.
+    """
+    watched = [name for name in mutants if name.startswith("store:replicate:")]
+    original_messages = play_seed(2).player.network.sent
 
-    assert 0 < len(differing) < len(some)
-    for mutant in (mutants[name] for name in some if name not in differing):
+    differing = MutantWatch(map(mutants.get, watched)).differing_in(partial(play_seed, 2), watched)
+
+    assert 0 < len(differing) < len(watched)
+    for mutant in (mutants[name] for name in watched if name not in differing):
         with with_code(function_of(mutant), mutated_code(mutant)):
-            assert play_seed(2).player.network.sent == true, mutant.name
+            assert play_seed(2).player.network.sent == original_messages, mutant.name

@@ -48,7 +48,11 @@ def last_sends(folder, fresh_id, *events):
 
 @pytest.mark.slow
 def test_a_new_process_has_what_the_last_one_answered_and_ignores_a_torn_write(tmp_path):
-    """[TGT-2, TGT-14] The records, the disk's id and the marker of a removed copy are in files."""
+    """[TGT-2, TGT-14] Four processes use one folder in turn.
+
+    The first appends a record. The second lists that copy under the first disk id, despite a
+    half-written file. The third removes the copy, so the fourth refuses to append to it.
+    """
     disk, start = {"broker": "b1", "id": 0}, {"#bigint": str(2**63)}
     segment_id = {"range_id": {"topic": "t", "seq": 0}, "seq": 0}
     segment = {"id": segment_id, "start": start, "replicas": [disk], "seal": None, "moves": 0}

@@ -21,7 +21,7 @@ for line in sys.stdin:
     print(json.dumps({"src": asked["dest"], "dest": "harness", "body": body}), flush=True)
 """
 """A node that sends nothing, which a coordinator may do until its first tick."""
-FOUND = "print('a data race', file=sys.stderr, flush=True); "
+LOG_A_RACE = "print('a data race', file=sys.stderr, flush=True); "
 RUN = ["conform", "run", "--role", "coordinator"]
 
 
@@ -50,7 +50,7 @@ def restart(tmp_path):
 def test_a_program_that_ends_with_an_error_fails(end, words, restart, tmp_path, capsys):
     junit = tmp_path / "junit.xml"
 
-    code = run([*RUN, *restart, "--junit", str(junit), "--", *python(IDLE + FOUND + end)])
+    code = run([*RUN, *restart, "--junit", str(junit), "--", *python(IDLE + LOG_A_RACE + end)])
 
     assert code == Exit.BROKEN
     for report in (capsys.readouterr().out, junit.read_text("utf-8")):
@@ -67,7 +67,8 @@ def test_a_program_whose_exit_code_comes_too_late_is_no_pass(restart, capsys, mo
 
 
 def test_a_cluster_reports_a_program_that_ends_with_an_error():
-    programs = {"coordinator": python(IDLE + FOUND + "sys.exit(66)")}
+    """The exit code is reported by `close`, in a note on an exception, or as a warning."""
+    programs = {"coordinator": python(IDLE + LOG_A_RACE + "sys.exit(66)")}
 
     with pytest.raises(AssertionError, match=r"exit code 66\s+a data race"):
         Cluster(programs=programs).close()
@@ -88,7 +89,7 @@ def test_a_cluster_warns_of_a_program_that_does_not_end(monkeypatch):
 
 
 def test_the_error_of_an_adapter_after_bye_is_shown(capsys):
-    code = f"import sys; input(); print('{{}}', flush=True); input(); {FOUND}sys.exit(66)"
+    code = f"import sys; input(); print('{{}}', flush=True); input(); {LOG_A_RACE}sys.exit(66)"
     adapter = start_over_pipes(python(code), Limits())
     adapter.exchange({"type": "hello"})
 
@@ -108,6 +109,10 @@ def test_a_program_that_ends_before_its_first_answer_did_not_start(program, caps
 
 
 def test_a_program_that_dies_later_fails_and_its_earlier_logs_are_kept(restart, tmp_path, capsys):
+    """Three runs save to one folder.
+
+    Each keeps the previous log as a backup; the last logs nothing.
+    """
     for log in ("first", "second", ""):
         program = python(f"{IDLE}    sys.stderr.write({log!r}); sys.exit(3)")
         code = run([*RUN, *restart, "--save", str(tmp_path / "kept"), "--", *program])

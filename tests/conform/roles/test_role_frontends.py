@@ -1,4 +1,8 @@
-"""A frontend is held to each of its rules, and to none of the reference's free choices."""
+"""A frontend is held to each of its rules, and to none of the reference's free choices.
+
+Each variant below wraps the reference's step function. A race is a scripted run, a head is a
+range's active segment, and `first_failure` plays the named runs, or all default ones for None.
+"""
 
 from dataclasses import replace
 
@@ -239,6 +243,7 @@ def test_a_frontend_that_makes_other_free_choices_passes(step, names, tmp_path):
 
 @pytest.mark.slow
 def test_the_reference_reaches_each_race_of_a_frontend(tmp_path):
+    """A run has a `remark` if it did not go as its script intends."""
     programs = programs_of("frontend", tmp_path)
 
     trials = {name: play(programs, name) for name in FRONTEND_RACES}

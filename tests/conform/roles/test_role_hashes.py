@@ -1,4 +1,8 @@
-"""A vnode or a frontend with a wrong hash fails, and the report names the right one."""
+"""A vnode or a frontend with a wrong hash fails, and the report names the right one.
+
+Keys are hashed to ranges (in `values`), and topic names to vnodes (in `ring`). A race is a scripted
+run, which has a `remark` if it did not go as written.
+"""
 
 import re
 
@@ -27,7 +31,7 @@ IN_KEYS = {
 }
 
 
-def mutant(role, module, wrong_position):
+def step_with_hash(role, module, wrong_position):
     """Return the reference's step with another hash, for keys or for names."""
 
     def step(node, event):
@@ -40,7 +44,7 @@ def mutant(role, module, wrong_position):
 
 def hash_line(role, module, wrong_position, race, folder):
     """Run a role with a wrong hash function, and return the "hash:" line of its failure."""
-    programs = programs_of(role, folder, mutant(role, module, wrong_position))
+    programs = programs_of(role, folder, step_with_hash(role, module, wrong_position))
     (line,) = (it for it in first_failure(programs, [race]).details if it.startswith("hash:"))
     return line
 

@@ -1,4 +1,9 @@
-"""A wrong role fails the default test, and a role that only chooses otherwise passes."""
+"""A wrong role fails the default test, and a role that only chooses otherwise passes.
+
+A role is a kind of node in the target protocol, and a race is a scripted run, which has a `remark`
+if it did not go as written. `first_failure` plays the named runs, or all default ones for None. A
+head is a range's active segment.
+"""
 
 from dataclasses import replace
 from typing import get_args
@@ -32,14 +37,14 @@ from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId
 from tests.support.adapters.roles import ROLES, first_failure, play, programs_of
 
 NOWHERE = RangeId("x", 9)
-UNFOUNDED = (
+INVENTED_RESULTS = (
     Placement(NOWHERE, 5, 2),
     Page((), Cursor(7, -1)),
     Created((NOWHERE,)),
     m.Committed(Cursor(7, 7)),
     m.Ranges(()),
 )
-FEW = (
+SAMPLE_RUNS = (
     "plain-requests",
     "two-seals",
     "stores-tick",
@@ -198,7 +203,7 @@ CORRECT = {
 @pytest.mark.parametrize(
     "names",
     [
-        pytest.param(FEW, id="few", marks=pytest.mark.slow),
+        pytest.param(SAMPLE_RUNS, id="few", marks=pytest.mark.slow),
         pytest.param(None, id="many", marks=pytest.mark.long),
     ],
 )
@@ -217,11 +222,13 @@ def test_a_role_that_makes_other_free_choices_passes(variant, names, tmp_path):
 def test_a_store_that_sends_all_unconfirmed_records_with_each_batch_is_too_costly(tmp_path):
     programs = programs_of("store", tmp_path, store_that_replicates_each_batch_at_once)
 
-    assert "no_record_is_replicated_over_and_over" in first_failure(programs, FEW).rule
+    assert "no_record_is_replicated_over_and_over" in first_failure(programs, SAMPLE_RUNS).rule
 
 
 @pytest.mark.slow
 def test_a_vnode_that_lets_the_newest_producers_go_first_breaks_the_rule_of_turns(tmp_path):
+    """When a segment opens, this vnode inverts which of the waiting producers have to yield."""
+
     def newest_first(node, event):
         after, sends = vnode.step(node, event)
         if may_open_a_segment(event) and any(getattr(it, "must_yield", False) for _, it in sends):
@@ -234,6 +241,7 @@ def test_a_vnode_that_lets_the_newest_producers_go_first_breaks_the_rule_of_turn
 
 
 def test_a_vnode_that_ignores_suspicion_breaks_the_rule_of_placement(tmp_path):
+    """This vnode always picks the same three brokers, even if one is suspected to be down."""
     step = with_new_heads(lambda *_: ("b1", "b2", "b3"))
 
     failure = first_failure(programs_of("vnode", tmp_path, step), ["suspected-broker"])
@@ -278,6 +286,11 @@ def test_a_vnode_that_decides_a_command_beside_a_retired_head_is_noticed(tmp_pat
     ],
 )
 def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
+    """At each start, one field is reset to its value in a new node.
+
+    Only runs with a restart fail.
+    """
+
     class Forgetting(RoleServer):
         def _load(self, name, init):
             super()._load(name, replace(init, folder=str(tmp_path / "empty")))
@@ -294,7 +307,7 @@ def test_a_durable_field_that_a_restart_loses_is_noticed(role, field, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("status", [m.Status.REMOVED, m.Status.DAMAGED])
 def test_a_marker_that_a_restart_loses_is_noticed(status, tmp_path):
-    """[TGT-14]"""
+    """[TGT-14] This store forgets at a restart which of its copies were removed or damaged."""
 
     class Forgetting(RoleServer):
         def _load(self, name, init):
@@ -313,6 +326,11 @@ def test_a_marker_that_a_restart_loses_is_noticed(status, tmp_path):
 
 
 def test_a_message_with_a_wrong_field_is_shown_once_with_that_field(tmp_path):
+    """The primary sends a wrong `opened_at` to one of its two followers.
+
+    The report has a line for each message, with a label of 11 characters, and one for the field.
+    """
+
     def miscounting(node, event):
         after, sends = store.step(node, event)
         return after, tuple(
@@ -331,6 +349,8 @@ def test_a_message_with_a_wrong_field_is_shown_once_with_that_field(tmp_path):
 
 
 def test_a_message_that_the_reference_could_not_take_is_blamed_on_the_program(tmp_path):
+    """This frontend sends all its messages to the store b1, including those for other roles."""
+
     def misdirecting(node, event):
         after, sends = frontend.step(node, event)
         return after, tuple(m.Send("b1", message) for _, message in sends)
@@ -341,7 +361,7 @@ def test_a_message_that_the_reference_could_not_take_is_blamed_on_the_program(tm
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("result", UNFOUNDED, ids=lambda result: type(result).__name__)
+@pytest.mark.parametrize("result", INVENTED_RESULTS, ids=lambda result: type(result).__name__)
 def test_an_invented_answer_of_any_kind_is_a_failure_and_no_error(result, tmp_path):
     for operation in get_args(m.Operation):
 
@@ -375,6 +395,8 @@ def test_a_silent_coordinator_breaks_a_promise_of_liveness(tmp_path):
 
 
 def test_a_failure_of_liveness_shows_the_last_reports_and_orders_about_its_segment(tmp_path):
+    """This coordinator copies records but never sends `MoveReplica`, so healing never finishes."""
+
     def never_moving(node, event):
         return without(coordinator.step(node, event), lambda it: isinstance(it, m.MoveReplica))
 

@@ -1,4 +1,8 @@
-"""Programs of both revisions, several in one run, and in a `Cluster`."""
+"""Programs of both revisions, several in one run, and in a `Cluster`.
+
+A program implements one role of the target protocol, and a revision is a version of that protocol.
+The fixture `released` has programs of revision 1. A race is a scripted run.
+"""
 
 import gc
 import os
@@ -75,6 +79,10 @@ def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
 def test_a_coordinator_that_rotates_its_healing_sources_passes_with_a_note(
     released, tmp_path, capsys
 ):
+    """Asking one source at each tick, instead of all at once, is allowed.
+
+    The second selected run needs a later revision, so it is reported as not tested.
+    """
     turns = ("of sources)", "of sources.filter((_, i) => i === this.ticks % sources.length))")
     ticks = ("this.now = now;", "this.now = now; this.ticks = (this.ticks ?? 0) + 1;")
     right = edited(released / "programs/coordinator.js", tmp_path, turns, ticks)
@@ -89,6 +97,7 @@ def test_a_coordinator_that_rotates_its_healing_sources_passes_with_a_note(
 
 @pytest.mark.parametrize(("role", "file"), [("store", STORE), ("coordinator", COORDINATOR)])
 def test_an_example_passes_the_runs_that_are_stored_for_mutants(role, file):
+    """Each `mutant-*` run was stored because it catches a small automatic edit of the reference."""
     assert run([*RUN, "--only", "mutant-*", *program(role, file)]) == Exit.OK
 
 
@@ -130,6 +139,10 @@ def test_a_wrong_answer_names_its_role_and_is_played_again(wrong_store, capsys):
 
 
 def test_a_broken_promise_is_blamed_on_the_program_that_breaks_it_alone(tmp_path):
+    """All roles are under test, and the coordinator does nothing, which violates liveness.
+
+    Any role could be at fault, until `blame` repeats the run with one program at a time.
+    """
     roles = Roles(coordinator=lambda node, _: (node, ()))
     programs = Programs({role: partial(RoleServer, role, roles) for role in ROLES}, tmp_path)
     failure = play(programs, "idle-head").failure
@@ -139,6 +152,7 @@ def test_a_broken_promise_is_blamed_on_the_program_that_breaks_it_alone(tmp_path
 
 
 def test_the_examples_survive_three_lost_disks_and_a_new_broker_in_a_cluster():
+    """Each disk is lost and healed in turn. Then a new broker replaces b1, and serves all alone."""
     both = {"store": ["node", STORE], "coordinator": ["node", COORDINATOR]}
     with Cluster(programs=both, check_invariants=True) as cluster:
         cluster.create_topic("t")
@@ -159,6 +173,10 @@ def test_the_examples_survive_three_lost_disks_and_a_new_broker_in_a_cluster():
 
 @pytest.mark.parametrize("how", ["closed", "forgotten", "failed"])
 def test_the_processes_of_a_cluster_end(how, wrong_store, tmp_path):
+    """Both stores note their process ids.
+
+    They end on `close`, garbage collection or a violation.
+    """
     command = ["sh", "-c", 'echo $$ >> "$0"; exec node "$1"', tmp_path / "ids", wrong_store]
     cluster = Cluster(brokers=2, replicas=2, programs={"store": command})
     cluster.create_topic("t")

@@ -1,4 +1,8 @@
-"""A program that truncates or rounds values fails, and the stored runs catch their mutants."""
+"""A program that truncates or rounds values fails, and the stored runs catch their mutants.
+
+A mutant is a role with one small automatic edit, and a run kills it by failing. A race is a
+scripted run. `SELECTED` lists the runs that were added to the default test to kill mutants.
+"""
 
 import json
 
@@ -106,6 +110,7 @@ def test_a_run_is_selected_for_a_mutant_that_the_fixed_ones_miss():
 
 
 def test_a_stored_counterexample_fails_its_mutant_and_passes_the_reference(tmp_path):
+    """The seeded defect T09 stands in for a mutant. A step function of None means the reference."""
     defect = target_defect_named("T09")
     case = save_run(tmp_path, defect.play(), "mutant", "a counterexample")
 

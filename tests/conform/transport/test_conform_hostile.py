@@ -110,7 +110,7 @@ for behaviour, turn_ms in json.loads(sys.argv[2]):
 @pytest.mark.slow
 @pytest.mark.linux("the peak memory in /proc")
 def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memory(golden) -> None:
-    """One process judges them all, so its peak is above that of each."""
+    """One process runs `conform run` on each adapter, so its peak memory bounds them all."""
     turns = [
         (name, 250 if outcome == "error/timeout" else 60_000) for name, outcome in CASES.items()
     ]

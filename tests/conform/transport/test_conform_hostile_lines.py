@@ -68,7 +68,7 @@ GOOD = b'{"type":"reply","id":%s,"value":' + OK + b"}"
 NO_MESSAGE = "error/protocol at step 1, open: sent what is no message: "
 NEXT = "fail/reply at step 2, create_topic: answers what is not allowed"
 """The first reply is taken, and the next is judged."""
-SAID: dict[str, tuple[Say, str]] = {
+REPLIES_AND_REPORTS: dict[str, tuple[Say, str]] = {
     "nan": (reply(b"NaN"), NO_MESSAGE + "NaN is not an integer"),
     "infinity": (reply(b"-Infinity"), NO_MESSAGE + "-Infinity is not an integer"),
     "out-of-floats": (reply(b"1e400"), NO_MESSAGE + "1e400 is not an integer"),
@@ -220,12 +220,12 @@ def peak() -> int:
 
 
 @pytest.mark.slow_except(every=12)
-@pytest.mark.parametrize("name", SAID)
+@pytest.mark.parametrize("name", REPLIES_AND_REPORTS)
 @pytest.mark.linux("the peak memory in /proc")
 def test_a_hostile_reply_is_reported_in_bounded_time_and_memory(
     server: Server, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
-    server.say, said = SAID[name]
+    server.say, said = REPLIES_AND_REPORTS[name]
     # The first call resets the peak, so the second gives what the process holds now.
     started, held = time.monotonic(), (peak(), peak())[1]
 
@@ -275,7 +275,7 @@ def test_a_hostile_welcome_is_told_in_a_line(
 def test_a_ready_message_with_a_boolean_id_is_rejected(
     server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Python holds true for equal to 1, the id of the first message."""
+    """The first message has the id 1, and in Python `True == 1`, so `==` would accept it."""
     server.ready = True
 
     code = judged(server)
@@ -303,7 +303,7 @@ def test_every_report_format_handles_text_that_is_not_valid_utf_8(
 ) -> None:
     kinds = ("events", "junit", "markdown", "sarif", "transcript", "html")
     reports = [part for kind in kinds for part in (f"--{kind}", str(tmp_path / kind))]
-    server.say, _ = SAID[name]
+    server.say, _ = REPLIES_AND_REPORTS[name]
 
     code = judged(server, *reports)
 
@@ -316,7 +316,7 @@ def test_every_report_format_handles_text_that_is_not_valid_utf_8(
 def test_a_restarted_adapter_that_fails_the_handshake_gets_no_scenario(
     server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """An adapter that speaks another protocol once it was started anew has no say."""
+    """An invalid line forces a reconnection, at which the adapter announces an unknown protocol."""
     server.say = line(b"no")
     good, bad = server.welcome, json.dumps({**WELCOME, "protocol": 2}).encode()
 

@@ -1,4 +1,8 @@
-"""Adapters that send their state with each reply save a round trip, and get the same verdict."""
+"""Adapters that send their state with each reply save a round trip, and get the same verdict.
+
+Only the conformance level "L3" compares states. The harness asks for one with `show` in a call, or
+else with a separate snapshot request.
+"""
 
 from collections.abc import Callable
 
@@ -27,7 +31,7 @@ from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 from tests.support.adapters.conformance import QUICK, Wired, created, opened, produced, run_all
 
-REFUSED = opened(replication_factor=0)
+INVALID_OPEN = opened(replication_factor=0)
 STEPS: tuple[Step, ...] = (opened(), created(), produced(b"a", b"b"))
 Change = Callable[[Message, Message], Message]
 """Takes a message and its answer; the answer that is sent instead."""
@@ -66,7 +70,7 @@ def replied(**changed: object) -> Change:
     return change
 
 
-def passed(
+def run_changed(
     change: Change, *steps: Step, level: Level = "L3", is_wired: bool = False
 ) -> tuple[CallMismatch | None, list[Line]]:
     """Run steps on the changed reference. Return the mismatch, if any, and all messages."""
@@ -91,7 +95,7 @@ def types(lines: list[Line]) -> list[object]:
 def test_an_adapter_that_sends_its_state_with_replies_gets_no_snapshot_request(
     is_wired: bool,
 ) -> None:
-    found, lines = passed(lambda _, answer: answer, *STEPS, is_wired=is_wired)
+    found, lines = run_changed(lambda _, answer: answer, *STEPS, is_wired=is_wired)
 
     assert found is None
     assert "snapshot" not in types(lines)
@@ -101,7 +105,7 @@ def test_an_adapter_that_sends_its_state_with_replies_gets_no_snapshot_request(
 
 
 def test_an_adapter_that_omits_its_state_gets_a_snapshot_request_after_each_call() -> None:
-    found, lines = passed(asked_only, *STEPS)
+    found, lines = run_changed(asked_only, *STEPS)
 
     assert found is None
     assert types(lines).count("snapshot") == len(STEPS)
@@ -109,7 +113,7 @@ def test_an_adapter_that_omits_its_state_gets_a_snapshot_request_after_each_call
 
 
 def test_no_state_is_requested_below_l3() -> None:
-    found, lines = passed(lambda _, answer: answer, *STEPS, level="L2")
+    found, lines = run_changed(lambda _, answer: answer, *STEPS, level="L2")
 
     assert found is None
     assert not any("show" in message for _, message in lines)
@@ -130,7 +134,7 @@ def test_no_state_is_requested_below_l3() -> None:
 def test_a_reply_without_the_requested_state_is_rejected(
     change: Change, outcome: str, is_wired: bool, golden
 ) -> None:
-    found, _ = passed(change, *STEPS, is_wired=is_wired)
+    found, _ = run_changed(change, *STEPS, is_wired=is_wired)
 
     assert found is not None
     assert found.outcome == outcome
@@ -141,7 +145,7 @@ def test_a_state_that_nobody_asked_for_is_an_unknown_field(golden) -> None:
     def unasked(message: Message, answer: Message) -> Message:
         return replied(state={})(message, asked_only(message, answer))
 
-    found, _ = passed(unasked, *STEPS)
+    found, _ = run_changed(unasked, *STEPS)
 
     assert found is not None
     assert found.outcome == "error/protocol"
@@ -149,9 +153,12 @@ def test_a_state_that_nobody_asked_for_is_an_unknown_field(golden) -> None:
 
 
 def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before(golden) -> None:
-    assert passed(lambda _, answer: answer, REFUSED, *STEPS, REFUSED, *STEPS)[0] is None
+    """A refused `open` passes before and after a valid one, but may not invent a state."""
+    assert (
+        run_changed(lambda _, answer: answer, INVALID_OPEN, *STEPS, INVALID_OPEN, *STEPS)[0] is None
+    )
 
-    found, _ = passed(replied(state={}), REFUSED)
+    found, _ = run_changed(replied(state={}), INVALID_OPEN)
 
     assert found is not None
     golden("conform run", found.text)
@@ -160,10 +167,10 @@ def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before(golden
 def test_encoding_one_refusal_does_not_affect_how_a_later_one_is_checked() -> None:
     # Another refusal is encoded between two runs. The second must still reject a state that comes
     # with a refused `open`.
-    passed(replied(), REFUSED)
+    run_changed(replied(), INVALID_OPEN)
     OPERATIONS["open"].reply.encode(InvalidArgument("replica_set", "has changed"))
 
-    assert passed(replied(state={}), REFUSED)[0] is not None
+    assert run_changed(replied(state={}), INVALID_OPEN)[0] is not None
 
 
 def test_a_wrong_reply_is_named_before_the_state_that_comes_with_it() -> None:
@@ -173,14 +180,17 @@ def test_a_wrong_reply_is_named_before_the_state_that_comes_with_it() -> None:
         is_last = message.get("op") == "produce"
         return replied(value=refused, state={})(message, answer) if is_last else answer
 
-    found, _ = passed(both, *STEPS)
+    found, _ = run_changed(both, *STEPS)
 
     assert found is not None
     assert (found.outcome, found.step) == ("fail/reply", len(STEPS) - 1)
 
 
 def test_a_state_that_lags_by_one_call_fails_with_the_stale_field_named() -> None:
-    """[PRD-19] The state of before is sent, as by one who writes it before the call."""
+    """[PRD-19] This adapter sends the state from before each call.
+
+    So its state after step 1 lacks the topic that this step created.
+    """
 
     class Late(ReferenceAdapter):
         def handle(self, message: Message, effect: AnswerFun) -> Message | None:
@@ -208,7 +218,7 @@ def test_a_snapshot_that_contradicts_the_state_in_the_replies_fails() -> None:
         assert isinstance(state, dict)
         return {**answer, "value": {**state, "offsets": {"#map": []}}}
 
-    found, lines = passed(two_faced, *STEPS, StateCheck("f1"))
+    found, lines = run_changed(two_faced, *STEPS, StateCheck("f1"))
 
     assert found is not None
     assert (found.outcome, found.step) == ("fail/state", len(STEPS))
@@ -216,7 +226,7 @@ def test_a_snapshot_that_contradicts_the_state_in_the_replies_fails() -> None:
 
 
 def test_a_crash_that_is_allowed_is_followed_by_a_snapshot() -> None:
-    """A crash comes with no state."""
+    """A read of 0 records may crash. A crash message has no state, so the harness asks for it."""
     root = RangeId(TopicName("t"), Sequence(0))
     reading = BrokerCall("f1", "read", {"range": root, "offset": 0, "max": 0})
 
@@ -225,7 +235,7 @@ def test_a_crash_that_is_allowed_is_followed_by_a_snapshot() -> None:
             return answer
         return {"type": "crash", "id": answer["id"], "kind": "argument", "message": "no"}
 
-    found, lines = passed(crash, *STEPS, reading)
+    found, lines = run_changed(crash, *STEPS, reading)
 
     assert found is None
     assert types(lines).count("snapshot") == 1
@@ -254,6 +264,7 @@ def test_the_reference_passes_every_scenario_whichever_way_it_shows_its_state() 
 def test_a_wrong_broker_is_caught_alike_whichever_way_it_shows_its_state(
     wrong: FaultyBroker,
 ) -> None:
+    """Every twelfth broker with a seeded defect is run with and without snapshot requests."""
     sent = wrong.adapter()
     asked = Changed(asked_only)
     asked.operations = sent.operations

@@ -181,7 +181,7 @@ def test_capabilities_may_be_left_out() -> None:
 
 
 def test_every_function_of_the_source_is_a_call_in_one_profile() -> None:
-    """The two forms of domain_violations are two functions."""
+    """The wire has one extra call, because the two forms of `domain_violations` get a name each."""
     profiles = {name: operation.profile for name, operation in OPERATIONS.items()}
 
     assert set(profiles.values()) == set(PROFILES)
@@ -195,7 +195,7 @@ def sealed_for(front: Frontend, segment_id: SegmentId, reason: str = "size") -> 
 
 
 def test_a_newer_argument_is_omitted_on_the_wire_when_it_has_its_default() -> None:
-    """Adapters that were written before do not know it."""
+    """Older adapters do not know the argument `reason`, so it is sent only if it is not "size"."""
     operation = operation_of(calls.Call(sealed_for, "roll", later={"reason": "size"}))
     whole = {"segment": SegmentId(ROOT, Sequence(0)), "reason": "size"}
     bare = {"segment": whole["segment"]}
@@ -239,6 +239,7 @@ def test_a_transcript_marks_each_message_with_its_direction() -> None:
 
 
 def test_a_state_is_read_part_by_part() -> None:
+    """A reader skips the parts that it is told to, here the journal, and requires all others."""
     adapter = reference_adapter()
     channel = InProcess(adapter)
     session = AdapterSession(channel, greet(channel, QUICK), new_backend("raft"))

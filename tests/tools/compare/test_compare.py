@@ -1,4 +1,10 @@
-"""`malachi-model compare` on edited copies of the project, and on its defects and remedies."""
+"""`malachi-model compare` on edited copies of the project, and on its defects and remedies.
+
+A scope is a small cluster that is searched exhaustively. D09 is a seeded defect in `record_seal`.
+F26 is a finding (a counterexample of a known bug), and as an argument it means the version with its
+remedy (fix). The exit codes are 0 for no difference, 1 for a difference, 2 for wrong usage, 3 for
+undecided, 4 for unfinished and 5 for nothing selected.
+"""
 
 import ast
 import json
@@ -19,7 +25,7 @@ from tests.support.outputs.schemas import validator
 
 ROOT = Path(__file__).resolve().parents[3]
 SMALL = "--scope=roll:batches=1+0,refreshes=0+0,faults=0"
-ALONE = ("--skip=findings", "--skip=scenarios")
+SCOPES_ONLY = ("--skip=findings", "--skip=scenarios")
 
 
 @pytest.fixture
@@ -66,13 +72,13 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
     edit(copy / "reference/rolling.py", "record_seal", "front = replace(front); print('noise')")
     monkeypatch.chdir("reference")
 
-    assert run(["compare", "HEAD", SMALL, *ALONE]) == 0
+    assert run(["compare", "HEAD", SMALL, *SCOPES_ONLY]) == 0
     golden("compare", capsys.readouterr().out)
 
 
 @pytest.mark.slow
 def test_a_difference_that_a_repair_makes_is_shown_under_its_rule(compared):
-    _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
+    _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *SCOPES_ONLY)
 
     assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
 
@@ -81,7 +87,7 @@ def test_a_difference_that_a_repair_makes_is_shown_under_its_rule(compared):
 def test_a_change_of_a_role_of_the_target_is_shown_under_its_rule(copy, compared):
     edit(copy / "reference/target/topics.py", "move_replica", "return topic")
 
-    _, report = compared(ROOT, copy, "--scope=target-blank", *ALONE)
+    _, report = compared(ROOT, copy, "--scope=target-blank", *SCOPES_ONLY)
 
     assert [each["cause"]["clauses"] for each in report["differences"]] == [["TGT-26"]]
 
@@ -90,6 +96,7 @@ def test_a_change_of_a_role_of_the_target_is_shown_under_its_rule(copy, compared
 def test_after_an_edit_of_the_target_the_advice_comes_first_and_malachi_is_not_searched(
     copy, monkeypatch, capsys
 ):
+    """A stub replaces the search. It checks what was printed before it, and which tasks it gets."""
     edit(copy / "reference/target/topics.py", "move_replica", "return topic")
 
     def look_at(_pair, tasks, _seconds):
@@ -115,6 +122,7 @@ def test_after_an_edit_of_the_target_the_advice_comes_first_and_malachi_is_not_s
     ],
 )
 def test_malachi_is_left_out_only_if_none_of_its_files_has_changed(path, text, is_alone, tmp_path):
+    """The two versions differ in the target's store and in the file `path`."""
     for name, content in {path: text, "reference/target/store.py": "LIMIT = 1"}.items():
         for side, written in (("old", ""), ("new", content)):
             file = tmp_path / side / name
@@ -125,7 +133,7 @@ def test_malachi_is_left_out_only_if_none_of_its_files_has_changed(path, text, i
 
 
 def test_markdown_begins_with_the_verdict_that_ends_the_text(capsys):
-    command = ["compare", "D09", *ALONE, "--max-states=1"]
+    command = ["compare", "D09", *SCOPES_ONLY, "--max-states=1"]
     run(command)
     block = capsys.readouterr().out.rpartition("\n\n")[2]
     run([*command, "--format=markdown"])
@@ -144,6 +152,10 @@ def test_the_small_scopes_of_the_target_are_compared_only_if_a_role_has_changed(
 
 @pytest.mark.slow
 def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, tmp_path):
+    """Four functions are edited: one changes the state, two raise, and one no longer offers a step.
+
+    Each is reported as one difference, and each version passes only its own scenarios.
+    """
     rolling, out = copy / "reference/rolling.py", tmp_path / "out"
     edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")
     edit(rolling, "range_awaiting_fence", "assert now < 0")
@@ -188,7 +200,7 @@ def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     with (copy / "checker/model/scopes/scopes.py").open("a") as file:
         file.write("scope_named = lambda name, f=scope_named: replace(f(name), findings=('F1',))\n")
 
-    code, report = compared(ROOT, copy, SMALL, *ALONE)
+    code, report = compared(ROOT, copy, SMALL, *SCOPES_ONLY)
 
     assert (code, report["verdict"], report["differences"]) == (3, "undetermined", [])
     assert {(each["subject"], each["name"]) for each in report["not_compared"]} == {
@@ -204,7 +216,7 @@ def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
 
 
 def test_a_defect_is_saved_as_cases_that_run(compared, tmp_path):
-    code, report = compared("D09", *ALONE, "--max-states=500", "--out", tmp_path)
+    code, report = compared("D09", *SCOPES_ONLY, "--max-states=500", "--out", tmp_path)
 
     (found,) = report["differences"]
     assert (code, found["cause"]["clauses"], found["old"]["breaks"]) == (1, ["ROL-6"], [])
@@ -226,6 +238,10 @@ def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
 
 @pytest.mark.slow
 def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
+    """The copy lists no findings, and disables F26's invariant.
+
+    F26 is still reported, as closed.
+    """
     finding = finding_named("F26")
     with (copy / "checker/model/malachi/counterexamples/findings.py").open("a") as file:
         file.write("FINDINGS = ()\n")
@@ -241,6 +257,7 @@ def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
 
 
 def test_a_defect_is_put_into_the_scopes_of_findings(compared, golden):
+    """F26 is searched with D09 on, and stays as it was. The skipped parts leave the result open."""
     scope = finding_named("F26").scope
 
     _, report = compared("D09", "--scope", scope, "--skip=scopes", "--skip=scenarios")
@@ -251,7 +268,7 @@ def test_a_defect_is_put_into_the_scopes_of_findings(compared, golden):
 
 
 def test_a_search_that_stops_early_is_no_success(compared):
-    code, report = compared("D09", *ALONE, "--max-states=1")
+    code, report = compared("D09", *SCOPES_ONLY, "--max-states=1")
 
     assert (code, report["verdict"]) == (4, "undetermined")
     assert [each["is_finished"] for each in report["compared"]["scopes"]] == [False]
@@ -279,13 +296,19 @@ def test_bad_arguments_get_one_line(words, code, capsys, golden):
 
 @pytest.mark.slow
 def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(copy, compared):
+    """One edit gives producers a wrong last offset, and the other changes the setup of a scope.
+
+    The first is a difference. The second only means that `client-roll` cannot be compared.
+    """
     for name, old, new in (
         ("reference/producing.py", "(range_id, first, last)", "(range_id, first, last + 1)"),
         ("checker/model/scopes/scopes.toml", '"f1 produces p0"', '"f1 produces p1"'),
     ):
         (copy / name).write_text((copy / name).read_text("utf-8").replace(old, new), "utf-8")
 
-    code, report = compared(ROOT, copy, "--scope=client-waiting", "--scope=client-roll", *ALONE)
+    code, report = compared(
+        ROOT, copy, "--scope=client-waiting", "--scope=client-roll", *SCOPES_ONLY
+    )
 
     (found,) = report["differences"]
     assert (code, found["kind"], found["cause"]["function"]) == (1, "reply", "_produce_group")
@@ -294,7 +317,7 @@ def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(c
 
 
 def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_same(compared):
-    code, report = compared("D09", "--scope=served-raft", *ALONE)
+    code, report = compared("D09", "--scope=served-raft", *SCOPES_ONLY)
 
     assert (code, report["verdict"]) == (3, "undetermined")
     assert "add --scope roll" in report["not_compared"][0]["reason"]
@@ -302,10 +325,11 @@ def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_s
 
 @pytest.mark.slow
 def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(copy, compared):
+    """The edit seals one record short. Three scopes are searched, and give a single difference."""
     edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")
     scopes = (f"--scope={each}" for each in ("race", "client-served", "split-again"))
 
-    (found,) = compared(ROOT, copy, *scopes, *ALONE)[1]["differences"]
+    (found,) = compared(ROOT, copy, *scopes, *SCOPES_ONLY)[1]["differences"]
 
     broken = {*found["new"]["breaks"], *dict(found["also_breaks"])}
     assert found["cause"]["function"] == "record_seal"
@@ -314,12 +338,13 @@ def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(
 
 @pytest.mark.slow
 def test_the_report_names_the_rule_of_a_broken_invariant(copy, capsys):
+    """After the edit, a seal can raise the offset counter but no longer lower it."""
     rolling = copy / "reference/rolling.py"
     counter = "Offset(start + final)"
     rising = f"max({counter}, front.offsets.get(roll.range_id, 0))"
     rolling.write_text(rolling.read_text("utf-8").replace(counter, rising), "utf-8")
 
-    run(["compare", str(ROOT), str(copy), "--scope=roll-raft:faults=0,refreshes=0+0", *ALONE])
+    run(["compare", str(ROOT), str(copy), "--scope=roll-raft:faults=0,refreshes=0+0", *SCOPES_ONLY])
 
     said = capsys.readouterr().out
     assert "\nROL-5, ROL-3, ROL-9, ROL-48, ROL-6\n" in said

@@ -1,4 +1,7 @@
-"""The parts of `compare`, on toy models, values and folders."""
+"""The parts of `compare`, on toy models, values and folders.
+
+A gap is a change that the comparison could not check, such as edited code that never ran.
+"""
 
 import random
 from dataclasses import make_dataclass, replace
@@ -27,7 +30,7 @@ from malachi_model.checker.tools.compare.versions import open_versions
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
-def parted(old, new, invariants=()):
+def depths_of_differences(old, new, invariants=()):
     """Compare two models. Return the length of the shortest run to each kind of difference."""
     product = Product(old, new, ValueComparer(), set(), invariants)
     search(product.model)
@@ -65,7 +68,7 @@ def test_reported_differences_match_a_brute_force_comparison_of_runs():
         new |= set(chance.sample(every, chance.randrange(3)))
         before, after = simple_runs(old), simple_runs(new)
 
-        found = parted(graph(old), graph(new))
+        found = depths_of_differences(graph(old), graph(new))
 
         for kind, runs in (("removed", before - after), ("added", after - before)):
             # `found` counts the shared steps before the one that differs. A replaced outcome is
@@ -86,20 +89,29 @@ FLIP = flipping(lambda bit: [Outcome("flips", (1 - bit,))])
 
 
 def test_state_that_one_version_lacks_shows_when_it_has_an_effect():
+    """Both variants count their flips.
+
+    That is a difference only for the one that stops after seven.
+    """
     idle = flipping(lambda bit, n: [Outcome("flips", (1 - bit, min(n + 1, 9)))], n=0)
     tiring = flipping(lambda bit, n: [Outcome("flips", (1 - bit, n + 1))] * (n < 7), n=0)
 
-    assert parted(FLIP, idle) == {}
-    assert parted(FLIP, tiring) == {"removed": 7}
-    assert parted(tiring, FLIP) == {"added": 7}
+    assert depths_of_differences(FLIP, idle) == {}
+    assert depths_of_differences(FLIP, tiring) == {"removed": 7}
+    assert depths_of_differences(tiring, FLIP) == {"added": 7}
 
 
 def test_guards_labels_and_exceptions_are_compared():
+    """The variants refuse the second flip, relabel the first, and divide by zero in the second."""
     guarded = replace(FLIP.steps[0], guard=Guard(("bit",), lambda bit: bit == 0))
 
-    assert parted(FLIP, replace(FLIP, steps=(guarded,))) == {"removed": 1}
-    assert parted(FLIP, flipping(lambda bit: [Outcome("fails", (1 - bit,))])) == {"reply": 0}
-    assert parted(FLIP, flipping(lambda x: [Outcome("flips", (1 // (1 - x),))])) == {"raises": 1}
+    assert depths_of_differences(FLIP, replace(FLIP, steps=(guarded,))) == {"removed": 1}
+    assert depths_of_differences(FLIP, flipping(lambda bit: [Outcome("fails", (1 - bit,))])) == {
+        "reply": 0
+    }
+    assert depths_of_differences(FLIP, flipping(lambda x: [Outcome("flips", (1 // (1 - x),))])) == {
+        "raises": 1
+    }
 
 
 def test_an_invariant_that_holds_in_only_one_version_is_a_difference():
@@ -108,8 +120,12 @@ def test_an_invariant_that_holds_in_only_one_version_is_a_difference():
     asks = (lambda *_: True, lambda _, before, after: before["bit"] < after["bit"])
     steps = [StepLaw("up", "", "", frozenset(), each) for each in asks]
 
-    assert parted(*(replace(FLIP, laws=(each,)) for each in states), {"low"}) == {"law": 1}
-    assert parted(*(replace(FLIP, step_laws=(each,)) for each in steps), {"up"}) == {"law": 1}
+    assert depths_of_differences(*(replace(FLIP, laws=(each,)) for each in states), {"low"}) == {
+        "law": 1
+    }
+    assert depths_of_differences(*(replace(FLIP, step_laws=(each,)) for each in steps), {"up"}) == {
+        "law": 1
+    }
 
 
 def value(name, **held):
@@ -178,6 +194,10 @@ def folders(tmp_path, was, now, path="reference/toy.py"):
     ],
 )
 def test_a_change_that_the_runs_do_not_cover_is_reported_as_a_gap(tmp_path, was, now, subjects):
+    """The only run is `rule(1, 1)`.
+
+    An edit is a gap unless it is cosmetic or that call covers it.
+    """
     with folders(tmp_path, was, now) as pair:
         assert [each.module("reference.toy").rule(1, 1) for each in pair] == [2, 2]
 
@@ -209,6 +229,7 @@ def test_a_changed_condition_is_covered_once_it_was_true_and_false(tmp_path):
 
 
 def test_a_skipped_operand_is_part_of_a_line_that_ran(tmp_path):
+    """With n = 1, the edited line runs, but its new operand `by < 5` is never evaluated."""
     with folders(tmp_path, "n > MOST", "n > MOST and by < 5") as pair:
         (before,) = pair.sources.gaps(pair.sources.ran, pair.new.has_imported)
         pair.new.module("reference.toy").rule(1, 1)
@@ -219,6 +240,7 @@ def test_a_skipped_operand_is_part_of_a_line_that_ran(tmp_path):
 
 
 def test_the_short_names_of_the_first_release_lead_into_their_own_version(tmp_path):
+    """`from spec import ...`, without the package's name, imports from the version that says it."""
     with folders(tmp_path, "MOST = 9", "from spec import laws") as pair:
         assert pair.new.module("reference.toy").laws is pair.new.module("spec.laws")
 
@@ -290,6 +312,7 @@ def test_a_long_sentence_is_cut_after_a_word(shift):
 
 
 def test_text_stays_text_and_the_page_fits_in_a_comment():
+    """Markup in names is escaped, and 1,000 differences are cut to the size of a GitHub comment."""
     text = "<b>[a](b) ``` \x1b[2J\n# *c*"
     result = Comparison([difference("removed", text)], gaps=[Gap("code", text, text)])
     report = ComparisonReport(text, text, result, failure(text), {})

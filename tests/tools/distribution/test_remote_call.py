@@ -33,7 +33,10 @@ class Hang:
 
 @pytest.mark.slow
 def test_a_call_that_hangs_goes_on_reporting_whenever_signals_come():
-    """Only after a report does the worker look whether its task was cancelled."""
+    """A hanging call keeps sending empty progress reports, even under a flood of timer signals.
+
+    The worker checks for cancellation only after a report, so a silent call could never be stopped.
+    """
     command = [sys.executable, "-c", HURRIED, str(INSTALLED)]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
     with subprocess.Popen(command, **pipes) as process:

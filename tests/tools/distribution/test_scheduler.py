@@ -208,6 +208,10 @@ def test_a_rule_that_raises_on_a_worker_is_reported_at_its_line(dask, copy):
 
 
 def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_killed(dask, copy):
+    """One of two workers dies in the middle of a check, and the results still equal the local ones.
+
+    The third scope is searched in two parts, so only its verdict and counterexample are compared.
+    """
     scopes = (BROKEN, "fencecore-1-1-1", SPLIT)
 
     with dask.with_accident("worker") as option:
@@ -313,6 +317,7 @@ def test_what_workers_cannot_do_is_refused_in_one_line(arguments, capsys, monkey
 
 
 def test_an_edit_that_the_workers_would_not_get_is_refused(copy, capsys, monkeypatch, golden):
+    """The installed command is run inside the edited copy, but would not send its edit."""
     monkeypatch.setitem(sys.modules, "dask", None)
     monkeypatch.chdir(copy.root)
 

@@ -1,4 +1,8 @@
-"""`--shard` and `--parts`: the shares together are the whole, and a share says that it is one."""
+"""`--shard` and `--parts`: the shares together are the whole, and a share says that it is one.
+
+A shard is one machine's share of a command, and a part is a share of one search. An open search
+tries all sequences of a few acts (requests and events) on a small cluster, which is called a scope.
+"""
 
 import json
 from collections import Counter
@@ -103,6 +107,11 @@ def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
 
 @pytest.mark.slow
 def test_parts_show_the_bugs_of_the_whole_and_a_listed_bug_has_to_occur_in_one(capsys, monkeypatch):
+    """A scope lists the known bugs that its search must meet, and the parts meet them together.
+
+    Listing "closed-head", which no part meets, fails the check. A shard could not notice that from
+    its own parts, so it does not split such a scope.
+    """
     scope = scope_named(SMALL)
     # `but_for` names the known bugs that a search met and tolerated. One part meets only some.
     bugs = search(scope.build()).but_for
@@ -124,6 +133,10 @@ def test_parts_show_the_bugs_of_the_whole_and_a_listed_bug_has_to_occur_in_one(c
 
 @pytest.mark.slow
 def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, monkeypatch):
+    """First both parts hit a limit on states.
+
+    Then part 1 is dropped, and only part 2 is searched.
+    """
     code, report = reported(capsys, "check", SMALL, "--parts=2", "--workers=1", "--max-states=9")
     assert (code, report["verdict"]) == (Exit.UNFINISHED, "unfinished")
 
@@ -142,6 +155,7 @@ def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, mon
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("total", [1, 3, 20])
 def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
+    """Only `LARGE`, with its four acts, is split into parts. None stands for a whole scope."""
     scopes, dealt = (*check_selection.scopes_named([]), scope_named(LARGE)), Counter()
 
     for number in range(1, total + 1):
@@ -156,6 +170,7 @@ def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
 
 
 def test_a_worker_finds_a_defect_by_its_name():
+    """Given only the name of a seeded defect, the task finds the expected violation."""
     record = next(each for each in expected_records() if each.name == "D02")
 
     assert RecordSearch("D02").report(None).trace.law.name == record.invariant
@@ -163,6 +178,7 @@ def test_a_worker_finds_a_defect_by_its_name():
 
 @pytest.mark.slow
 def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatch):
+    """`strict` is rebuilt to tolerate no known bug, so the one shard that gets it fails."""
     strict = "open-rolled:acts=2,faults=0"
     named = check_selection.scope_named
     broken = replace(named(strict), build=lambda: model_with(strict, {}))
@@ -199,6 +215,7 @@ def test_a_shard_says_that_it_is_a_part(capsys, tmp_path, golden):
 
 @pytest.mark.slow
 def test_the_shards_of_a_campaign_play_the_runs_of_the_whole(capsys):
+    """One frontend has the seeded defect D02. The shards' mismatches ("departures") add up too."""
     arguments = ("cluster", "--runs=4", "--actions=12", "--frontends=D02,reference", "--keep-going")
 
     code, whole = reported(capsys, *arguments, "--parts=2")

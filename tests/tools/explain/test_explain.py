@@ -1,4 +1,8 @@
-"""`explain`: every invariant, defect and finding from its sentence to its story and diagram."""
+"""`explain`: every invariant, defect and finding from its sentence to its story and diagram.
+
+A defect (D41) is a seeded mistake, and a finding (F6) is a counterexample of a known bug.
+`faults_of` lists the syntax errors in a Mermaid diagram.
+"""
 
 import json
 import re
@@ -226,7 +230,7 @@ def test_every_invariant_that_is_proved_can_be_explained() -> None:
 
 
 def test_the_explanation_of_a_progress_goal_has_its_source_location() -> None:
-    """[ROL-39] A goal of progress stands beside its scopes, and not in spec/laws."""
+    """[ROL-39] F36 violates a liveness goal, which is defined in the model and not in spec/laws."""
     explanation = explanation_of("F36")
 
     assert explanation is not None
@@ -247,7 +251,7 @@ def test_the_source_location_of_every_defect_is_correct(defect: Defect) -> None:
 
 
 def test_the_implementer_of_a_rule_is_the_function_that_cites_it() -> None:
-    """[ROL-6] The code that a reader is sent to."""
+    """[ROL-6] `explain` points to the function whose docstring cites the rule."""
     (place,) = implementers("ROL-6")
 
     line = (ROOT / place.file).read_text("utf-8").splitlines()[place.line - 1]
@@ -257,11 +261,12 @@ def test_the_implementer_of_a_rule_is_the_function_that_cites_it() -> None:
 
 
 def test_a_rule_for_callers_is_implemented_in_the_calling_module() -> None:
-    """[PRD-18] Nothing is done with a batch that failed."""
+    """[PRD-18] This rule says what the caller of a frontend does after a failed batch."""
     assert [place.file for place in implementers("PRD-18")] == ["reference/calling.py"]
 
 
 def test_a_model_without_participants_is_drawn_as_a_single_lane() -> None:
+    """`diners` is a toy model that names no nodes, so its diagram has one lane and no messages."""
     model = diners()
     scene = diagram_of_trace(model, trace_of(model))
 
@@ -284,6 +289,7 @@ def test_mermaid_syntax_in_labels_is_escaped() -> None:
 
 
 def test_a_lasso_counterexample_marks_where_its_loop_begins(golden) -> None:
+    """A lasso is a run that ends in an endless loop. Here the loop is the second step (index 1)."""
     found = explanation_of("D41")
     assert found is not None
     steps = (("one", (FieldChange("x", "0", "1"),)), ("two", ()))
@@ -313,6 +319,7 @@ def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_rules(form
 
 
 def test_the_json_of_a_finding_has_its_bare_mode_and_the_grounds_of_its_steps(capsys):
+    """The control plane's mode is one word, and each step begins with the rule that allows it."""
     facts = {it["what"]: it["said"] for it in json.loads(explained("F60", "json", capsys))["facts"]}
 
     assert facts["mode"] == "raft"

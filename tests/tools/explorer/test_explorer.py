@@ -1,6 +1,10 @@
 """The explorer shows the states that the checker searches, and its links and cases lead back.
 
 That every defect and finding opens is tested where they are searched: see `written_cases.py`.
+
+A scope ("roll") is a small cluster, a defect (D02) is a seeded mistake, and a finding (F6) is a
+counterexample of a known bug. A screen shows a run after step `at`, in one panel or two (`sides`);
+`breaking` lists the steps that violate an invariant. In a picture, `*` marks what just changed.
 """
 
 import io
@@ -93,6 +97,7 @@ def test_a_stored_case_plays_as_run_plays_it(path):
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", {each.show: each.name for each in reversed(SCOPES)}.values())
 def test_a_random_walk_in_each_kind_of_scope_is_drawn_and_can_be_saved(name):
+    """One scope is tried for each way of displaying states (`show`), with up to twelve steps."""
     chance, screen = random.Random(1), look(name)
     pictures = {picture(screen)}
 
@@ -168,6 +173,7 @@ def test_a_branch_keeps_the_way_back_to_the_run_that_it_left():
 
 
 def test_a_case_of_calls_can_be_left_for_another_way():
+    """After the case has created its topic (step 2), the user produces a record of their own."""
     begun = look(link_to(str(INCIDENT)), at=2).link
 
     screen = after(
@@ -179,6 +185,10 @@ def test_a_case_of_calls_can_be_left_for_another_way():
 
 
 def test_a_case_goes_on_after_the_reader_has_lost_one_of_its_messages():
+    """Step 3 of the case sends the batch `plan1`.
+
+    The user drops it, and goes on to the case's read.
+    """
     begun = look(link_to(str(INCIDENT)), at=3).link
 
     screen = after(begun, "the message plan1 is lost", "f1 calls read_consume")
@@ -198,6 +208,7 @@ def test_a_difference_of_two_versions_opens_with_both_side_by_side(tmp_path):
 
 
 def test_a_case_that_expects_something_else_says_so_at_that_step():
+    """The saved case is edited to expect the counter 7 after its first step, instead of 1."""
     text = look(after("roll", "f1 opens").link, save=True).saved
 
     screen = look(Link(case=pack(text.replace('counter" = 1', 'counter" = 7'))), at=1)
@@ -243,6 +254,7 @@ def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
 
 
 def test_a_remedy_beside_its_finding_keeps_the_invariant():
+    """With the fix, the same run no longer violates that invariant, and its panel has a note."""
     without, healed = look("F6", at=END, beside="F6-remedy").sides
 
     assert without.violations[0].invariant not in {each.invariant for each in healed.violations}
@@ -276,10 +288,12 @@ def test_a_lesson_leads_to_its_question_and_its_defect_breaks_something(name):
     ],
 )
 def test_the_picture_shows_what_a_lesson_tells(name, at, told):
+    """Each row has a step of a lesson, and a detail of the picture that the lesson mentions."""
     assert told in picture(look(finished(name).link, at=at))
 
 
 def test_the_lesson_on_expired_offsets_says_gap_and_quotes_its_values():
+    """Step 13 is the read across the expired offset. With the defect D52, it returns no record."""
     screen = finished("lesson-5")
 
     assert "hole" not in repr(replace(lessons()["lesson-5"], scope=""))
@@ -291,6 +305,7 @@ def test_the_lesson_on_expired_offsets_says_gap_and_quotes_its_values():
 
 
 def test_a_user_who_leaves_a_lesson_is_shown_the_way_back():
+    """Only the first of these steps follows the lesson, so the guide offers to return to step 1."""
     assert after("lesson-1", "f1 opens", "f1 sends the fence").guide.back == 1
 
 
@@ -306,6 +321,7 @@ def test_a_user_who_leaves_a_lesson_is_shown_the_way_back():
     ],
 )
 def test_a_link_of_another_version_is_explained(changed, golden):
+    """The link claims the version 1234, and may name a state, step or scope that does not exist."""
     link = replace(parse_link(after("roll", "f1 opens").link), version="1234", **changed)
 
     reply = json.loads(answer(json.dumps({"link": str(link)})))
@@ -385,6 +401,7 @@ def test_an_open_search_shows_the_acts_and_faults_that_are_left(monkeypatch, cap
 
 
 def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_other():
+    """A lost `register_segment` has several outcomes here. Each gets its own label, and replays."""
     screen = after("client-opening", "f1 splits", "f2 refreshes")
     lost = [each for each in screen.choices if "register_segment is lost" in each.label]
 

@@ -75,6 +75,10 @@ def passing_unrecovered_ancestors():
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", IN_SCENARIOS, ids=lambda each: each.name)
 def test_a_scenario_opens_at_the_step_that_a_frontend_with_the_bug_fails(bug):
+    """The explorer opens at the step where the conformance suite finds the bug's first mismatch.
+
+    `newest` behaves like Malachi in production. The suite counts steps from 0, the explorer from 1.
+    """
     adapter = passing_unrecovered_ancestors() if bug.name == "mute-ancestor" else newest()
     (scenario,) = (each for each in shipped_scenarios() if each.id == bug.scenarios[0])
     played = Bench(lambda: InProcess(adapter), Limits()).play(scenario, scenario.steps, "L3")

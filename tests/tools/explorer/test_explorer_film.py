@@ -1,4 +1,8 @@
-"""The moving picture of the target protocol, in Chromium at 1440 by 900."""
+"""The moving picture of the target protocol, in Chromium at 1440 by 900.
+
+The nodes are frontends (f1), stores (b1) and a vnode (v1), which lists the segments (s0). "b4#1" is
+b4 with a new disk, and "p1.1 ✓" is an acknowledged record.
+"""
 
 import pytest
 
@@ -58,6 +62,11 @@ def assert_all_is_in_view(page):
 
 
 def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view(page, server):
+    """The user produces, crashes the primary, wipes a follower's disk, and produces again.
+
+    The nodes never move, and the three copies of the first record line up. At the end, a new
+    request has to land at the middle of the frontend's right edge.
+    """
     open_film(page, server, "target", motion="no-preference")
     places = page.locator(".node").evaluate_all(PLACES)
 
@@ -125,6 +134,8 @@ def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
 
 
 def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
+    """With keys alone, the user produces, holds back the copy for b4, drops it, and rewinds."""
+
     def press(*keys):
         for key in keys:
             page.keyboard.press(key)
@@ -155,6 +166,11 @@ def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
 
 
 def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, server):
+    """One lost disk is healed, and the verdict is green.
+
+    Two more at once are too many. The test then uses the same run to try the timeline, the diagram
+    and a phone's width.
+    """
     open_film(page, server, "target")
     pick(page, node(page, "f1"), "produce")
     pick(page, page.locator("#whole"), "all messages arrive, until")
@@ -177,6 +193,11 @@ def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, serve
 
 
 def test_the_first_page_moves_unless_it_is_paused_or_the_reader_prefers_that(page, server):
+    """The preview starts paused with reduced motion, and otherwise plays until it is paused.
+
+    Opening a lesson stops it too. That lesson ends with a lost record, and links to the broken
+    rule.
+    """
     page.emulate_media(reduced_motion="reduce")
     page.goto(server.address)
     page.wait_for_selector("#preview .flight")

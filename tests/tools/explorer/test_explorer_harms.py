@@ -1,4 +1,8 @@
-"""A failure looks like a failure: its harm comes first, and its record and cause are shown."""
+"""A failure looks like a failure: its harm comes first, and its record and cause are shown.
+
+A harm is what users suffer, such as a lost record. A run is named by a bug, a lesson or a seeded
+defect (T03). Pictures mark an acknowledged record with ✓, and a harmed one with ✗.
+"""
 
 from dataclasses import replace
 
@@ -57,6 +61,10 @@ def test_a_record_has_its_tick_until_the_step_that_loses_it():
 
 
 def test_lesson_four_cites_the_rule_whose_guard_is_off():
+    """The lesson disables a check in the store.
+
+    Its rule is cited, and not that of the invariant.
+    """
     panel = end_of("target-lesson-4")
 
     assert panel.violations[0].sentence.startswith("The acknowledged record p1.1 was lost.")
@@ -167,6 +175,7 @@ def test_sentences_keep_the_names_of_nodes_and_count_their_records():
 
 
 def test_routine_polling_does_not_use_up_the_limit_of_steps(monkeypatch):
+    """A coordinator's idle ticks count only against a second limit, which covers all steps."""
     monkeypatch.setattr(target_walk, "MOST_STEPS", 2)
 
     idle = choose(ask("target"), "c1 ticks", "all messages", "c1 ticks", "all messages")

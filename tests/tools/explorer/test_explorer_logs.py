@@ -1,4 +1,8 @@
-"""A log opens at the event that `judge` names, and a saved run at the step that failed."""
+"""A log opens at the event that `judge` names, and a saved run at the step that failed.
+
+`judge` refuses a log whose events break a rule. "t.0.0" is the first segment of the first range of
+the topic t, and "(log:5)" refers to line 5.
+"""
 
 import io
 import json
@@ -36,7 +40,10 @@ def stored(name, reply, segment=S0, **more):
 
 
 def night(length=2):
-    """A store fences at 3, and logs that behind the seal."""
+    """A log in which a segment is sealed at `length` (event 3) and fenced at 3 (event 4).
+
+    With the default length, the seal cuts off a record.
+    """
     return [
         HEADER,
         entry(1, "create_topic", "t", 4, reply={"ok": ["t", 0]}),
@@ -83,6 +90,11 @@ def test_a_log_that_is_not_refused_says_how_little_was_judged():
     ("kinds", "has_stamps"), [(KINDS, True), (KINDS, False), (RECOMMENDED, True)]
 )
 def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_stamps):
+    """D02 is a seeded defect that seals without a fence.
+
+    The log of a failing run is reduced to some kinds of events. Frontends' counters can be drawn
+    only if it keeps their stamps.
+    """
     faulty = next(each for each in FAULTY_BROKERS if each.name == "D02")
     lines = thinned(
         list(event_log_lines(departing(faulty, actions=12))), kinds, has_stamps=has_stamps
@@ -115,6 +127,10 @@ def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
 
 
 def test_a_log_in_another_spelling_opens_alike_from_the_command_and_the_page(tmp_path):
+    """The log has another encoding, prefixes, blank lines and a malformed event.
+
+    Its seal is on line 11.
+    """
     lines = text_of([*night()[:2], entry(2, "seal_segment"), *night()[2:]]).splitlines()
     file = tmp_path / "night.log"
     file.write_bytes("\r\n\r\nlevel=info ".join(["starting", *lines]).encode("utf-16"))
@@ -127,6 +143,10 @@ def test_a_log_in_another_spelling_opens_alike_from_the_command_and_the_page(tmp
 
 
 def test_the_files_of_a_log_are_merged_and_mapped(tmp_path):
+    """File a has an append that comes after the fence in file b.
+
+    The mapping unwraps the key "e".
+    """
     a, b, mapping = (tmp_path / each for each in ("a", "b", "mapping.toml"))
     a.write_text(text_of([{"e": stored("append", {"ok": 3}, count=1, time=4000, n=2)}]))
     b.write_text(text_of([{"e": stored("fence", {"ok": [3, 0]}, n=1)}]))
@@ -171,6 +191,7 @@ def test_a_log_that_cannot_be_opened_is_one_line(arguments, tmp_path, monkeypatc
 
 @pytest.mark.slow
 def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path, golden):
+    """D02 seals without a fence. Taking another step in place of that call removes the flag."""
     shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
     main(["cluster", *shape, "--out", str(tmp_path)])
 
@@ -185,6 +206,7 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
 
 
 def test_an_answer_that_a_call_has_taken_is_no_longer_on_its_way():
+    """The store's answer is in flight after step 5, until `adopt_offsets` consumes it in step 6."""
     case = """format = "malachi-case/1"
     name = "heard by a call"
     [[steps]]

@@ -47,6 +47,10 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
 
 @pytest.mark.slow
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
+    """One session: finish a lesson, compare it with a defect, reload, resize and save the run.
+
+    Then a case is uploaded whose frontend has HTML in its name, which has to stay text.
+    """
     page.goto(server.address)
     page.click("text=Why the sealed length")
     page.click("#choices >> text=f1 sends the fence")
@@ -143,6 +147,11 @@ def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, wid
 
 @pytest.mark.slow
 def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path):
+    """Without Pyodide, the page names the command to run.
+
+    With it, the page works offline. For each kind of request, Python in the browser has to return
+    the same screen as this process.
+    """
     bundle.write_explorer(tmp_path / "bare", None, {})
     page.goto(f"{tmp_path.as_uri()}/bare/index.html#D02")
     assert "malachi-model explore 'D02'" in text(page, "#notices")
@@ -186,6 +195,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     ],
 )
 def test_without_pyodide_the_site_says_what_it_left_out(npm, tmp_path, monkeypatch, capsys, golden):
+    """The `npm` that fetches Pyodide is missing, fails, or delivers a wrong archive."""
     if npm is not None:
         (tmp_path / "npm").write_text(f"#!/bin/sh\n{npm}\n")
         (tmp_path / "npm").chmod(0o755)
@@ -227,6 +237,7 @@ def test_a_port_that_is_taken_is_one_line(server, capsys):
 
 @pytest.mark.slow
 def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
+    """In the log `night`, a seal contradicts the fence of step 4. Its store gets HTML as a name."""
     link = link_with_file("log", text_of(night()).replace("b1", "<i>b</i>"))
 
     page.goto(server.register_url(str(link)), wait_until="commit")

@@ -1,4 +1,8 @@
-"""The explorer on the target protocol, as the page and the terminal use it."""
+"""The explorer on the target protocol, as the page and the terminal use it.
+
+The first segment, t/r0/s0, is placed on the stores b3 (its primary), b4 and b1. A panel is
+"excused" if the faults exceed what the protocol guarantees to survive. T05 is a seeded defect.
+"""
 
 import io
 import json
@@ -114,6 +118,10 @@ def test_liveness_is_not_due_until_the_stopped_nodes_restart(nodes):
 
 
 def test_going_back_keeps_the_run_until_another_step_is_taken():
+    """Taking the run's next step (`ahead`) keeps the run.
+
+    Another step branches, and `left` links back.
+    """
     done = choose(ask("target"), "produce", "all messages")
 
     back = ask(done.link, at=2)

@@ -1,4 +1,9 @@
-"""The data of the target's moving picture: its frames, reasons, copies and lessons."""
+"""The data of the target's moving picture: its frames, reasons, copies and lessons.
+
+`ask` returns the explorer's screen for a link, and `choose` takes steps by their labels.
+`after_losing` produces one record (p1.1, on b3, b4 and b1) and wipes the named brokers' disks;
+"b3#1" is b3 with a new disk. A head is an active segment, and a revision a version of the protocol.
+"""
 
 import io
 import json
@@ -73,6 +78,11 @@ def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
 @pytest.mark.slow_except("target-lesson-1")
 @pytest.mark.parametrize("name", target_lessons())
 def test_a_lesson_leads_to_its_question_and_each_role_cites_a_rule(name):
+    """The lesson is played to its end.
+
+    It stops at each task, whose step must be in the marked menu. A lesson ends in a violation
+    exactly if it runs with a defect (`rule`).
+    """
     lesson, screen, tasks = target_lessons()[name], ask(name), []
     while not screen.guide.answers:
         film = screen.film
@@ -111,6 +121,7 @@ def test_a_reader_leaves_a_lesson_and_comes_back():
 
 
 def test_the_terminal_plays_a_lesson_with_its_reasons(monkeypatch, capsys):
+    """The user types `n` (next) seven times to reach the question, and gives answer 2."""
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n" * 7 + "a 2\n"))
 
     assert run(["explore", "target-lesson-1", "--terminal"]) == Exit.OK
@@ -205,6 +216,10 @@ def test_a_held_message_stays_in_flight_even_if_the_run_had_delivered_it():
 
 @pytest.mark.slow
 def test_the_end_of_the_faults_is_shown_action_by_action_and_each_has_a_link():
+    """The choice "the faults end" is one step with many frames.
+
+    Those around the seal are opened by number.
+    """
     ended = choose(after_losing("b3"), "the faults end")
     seal = next(at for at, each in enumerate(ended.film.frames) if "RecordSeal" in each.label)
 
@@ -227,6 +242,7 @@ def test_a_dead_broker_has_no_copies_and_counts_as_a_lost_disk():
 
 
 def test_a_node_offers_an_old_message_once_more():
+    """Delivering a duplicate of a `Replicate` counts as a fault, and b4 confirms it again."""
     done = after_losing()
     (old,) = (choice for choice in done.film.menus["b4"] if "Replicate offset 0" in choice.label)
 
@@ -237,6 +253,10 @@ def test_a_node_offers_an_old_message_once_more():
 
 
 def test_only_revision_1_opens_a_head_on_lost_disks():
+    """Two disks are lost before the first produce.
+
+    Later revisions probe, and list the new disks.
+    """
     steps = ("b3 loses", "b4 loses", "produce", "all messages")
 
     old, new = choose(ask("open=target&revision=1"), *steps), choose(ask("target"), *steps)
@@ -256,6 +276,7 @@ def test_a_head_is_shown_as_proposed_until_a_majority_is_present():
 
 @pytest.mark.slow
 def test_a_broker_is_replaced_by_the_requests_that_a_frontend_offers():
+    """b5 is added and b3 retired. The cluster is healed only after it has moved b3's copy."""
     changes = ("add the broker b5", "all messages", "retire the broker b3", "all messages")
     check = ("whether healing", "all messages")
     waiting = choose(after_losing(), *changes, *check)
@@ -280,6 +301,10 @@ def test_after_a_split_a_batch_is_divided_and_the_parent_has_a_last_page():
 
 
 def test_the_records_of_a_long_segment_share_cells_up_to_each_end():
+    """Six records are on all three copies, and are drawn as one cell.
+
+    Only the primary has the seventh.
+    """
     full = choose(ask("target"), *["produce", "all messages"] * 6)
 
     drawn = picture(choose(full, "produce", "Request", "Append"))
@@ -309,8 +334,11 @@ def test_a_step_of_revision_1_is_explained_by_its_frozen_code():
 
 
 def test_a_reason_quotes_only_what_a_function_does():
+    """A reason quotes just the first sentence of the docstring of the function that ran."""
     screens = [after("target-lesson-1", step) for step in ("v1 -> f1: View", "b3 -> f1: Stored")]
 
     quoted = [reason.sentence for each in screens for reason in each.film.reasons]
-    assert "Pass a reply to the job that asked for it, and ignore it if that job has ended." in quoted
+    assert (
+        "Pass a reply to the job that asked for it, and ignore it if that job has ended." in quoted
+    )
     assert [each for each in quoted if ". " in each or not each.endswith(".")] == []

@@ -1,4 +1,9 @@
-"""Mutants: which there are, what type checker and journal keep, and what a run comes to."""
+"""Mutants: which there are, what type checker and journal keep, and what a run comes to.
+
+A mutant is the reference with one small automatic edit, and is named `module:function:operator:n`.
+It is killed if an assertion or an invariant fails, and survives if nothing notices it. Accepted
+survivors are listed with a reason. The journal lets an interrupted run resume.
+"""
 
 import json
 from collections.abc import Mapping
@@ -205,6 +210,7 @@ def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path, golden) -> None:
+    """The source has a type error before any mutation, so mypy cannot sort out the mutants."""
     made = mutants_of(page(tmp_path, "def f(a: int) -> str:\n    return a + 1\n").path.parent)
     (tmp_path / "spec").mkdir()
     (tmp_path / "spec" / "nothing.py").touch()
@@ -230,6 +236,7 @@ def test_each_listed_survivor_is_a_mutant_of_the_reference_with_a_reason() -> No
 
 
 def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
+    """The entry "b" is cut off, as by a crash. Resuming drops it, and appends after "a"."""
     path = tmp_path / "journal"
     kept = Journal(path, "these", resume=False)
     kept.append_line("tried", {"name": "a"})
@@ -243,6 +250,7 @@ def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
 
 
 def test_a_journal_of_other_sources_is_refused(tmp_path: Path, golden) -> None:
+    """The second argument identifies the source code for which the journal was written."""
     Journal(tmp_path / "journal", "these", resume=False)
 
     with golden.raises("mutants", JournalError):
@@ -268,6 +276,7 @@ def exit_code_for(result):
 
 
 def test_mutants_that_only_raise_do_not_count_in_the_kill_rate(golden) -> None:
+    """`RESULT` has one killed mutant, one survivor and one that raises, so the rate is 1 of 2."""
     assert RESULT.kill_rate() == 0.5
     golden("mutants", RESULT.problems())
 
@@ -391,6 +400,10 @@ def test_a_mutant_is_judged_by_the_most_specific_tests_that_it_can_afford() -> N
 
 
 def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
+    """Each test has the (module, line) pairs that it ran.
+
+    For a constant, any line of its module counts.
+    """
     mutant = mutant_named("vnodes:constants:off_by_one:1")
     reaches = running.catchers_by_probe(
         [

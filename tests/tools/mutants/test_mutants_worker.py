@@ -1,4 +1,9 @@
-"""Mutants in a process of their own: planted, probed, and noticed by a test or an invariant."""
+"""Mutants in a process of their own: planted, probed, and noticed by a test or an invariant.
+
+A mutant is the reference with one small edit. Its verdict is "killed" if an assertion or the search
+of a scope (a small cluster) fails, "raised" if it only crashes or hangs, and otherwise "survived".
+Probes record which statements a test runs.
+"""
 
 import json
 import os
@@ -87,6 +92,10 @@ UNCHANGED = {
 def test_a_planted_change_reaches_everybody_who_imported_it(
     name: str, old: str, new: str, moved: dict[str, int]
 ) -> None:
+    """In a forked process, the edit changes just the value in `moved`.
+
+    This process is unaffected.
+    """
     answer = run_in_fork(changed(name, old, new), {})
 
     assert answer == UNCHANGED | moved
@@ -96,6 +105,7 @@ def test_a_planted_change_reaches_everybody_who_imported_it(
 @pytest.mark.slow
 @pytest.mark.parametrize("patience", [2, 5])
 def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> None:
+    """Mutating `patience` must leave the default policy equal to a new `Policy()`."""
     page = next(each for each in modules_in(ROOT / "reference") if each.name == "target.values")
     source = page.source.replace("patience: int = 2", f"patience: int = {patience}")
 
@@ -173,16 +183,19 @@ def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
 
 
 def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> None:
+    """The limit of 2 ms is so short that it can expire in pytest's own code, outside the test."""
     assert endless_mutant_tried(pool, 0.002)["verdict"] == "raised"
 
 
 def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
+    """The pool has only the tests of fences, which do not notice a wrong size of a record."""
     mutant = ALL["producing:encoded_size:sum_changed:1"]
 
     assert tried(pool, mutant, [])["verdict"] == "survived"
 
 
 def test_an_invariant_kills_what_no_test_notices(pool: Pool) -> None:
+    """The search of "settling" notices the mutant by an invariant ("law") or its state count."""
     mutant = ALL["producing:_reserve:sum_changed:2"]
 
     answer = tried(pool, mutant, [("settling", 60.0)])
@@ -220,6 +233,7 @@ def run_with_tests(monkeypatch, tmp_path, text):
 
 @pytest.mark.slow
 def test_a_test_that_only_the_probes_disturb_is_left_out(monkeypatch, tmp_path):
+    """Probes replace a function's code object, so this test fails under them without any mutant."""
     text = """
 CODE = rolling._is_open.__code__
 def test_same_code(): assert rolling._is_open.__code__ is CODE
@@ -239,6 +253,10 @@ def test_a_test_that_always_fails_stops_the_run(monkeypatch, tmp_path):
 
 @pytest.mark.slow
 def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
+    """The pool is closed once its worker has forked an endless mutant.
+
+    Both processes have to end.
+    """
     mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
     with Pool(ROOT, [FENCES], 1) as served:
@@ -347,6 +365,7 @@ def test_an_endless_loop_is_stopped_by_the_timeout() -> None:
 
 @pytest.mark.slow
 def test_a_timeout_stays_a_timeout_whatever_a_test_or_a_plugin_makes_of_it(tmp_path):
+    """Two tests of `HIDE_A_TIMEOUT` swallow the timeout, and in the third a plugin wraps it."""
     (tmp_path / "conftest.py").write_text(WRAPS_A_TIMEOUT, "utf-8")
     (tmp_path / "test_own.py").write_text(HIDE_A_TIMEOUT, "utf-8")
     mutant = ALL["rolling:_is_open:comparison_changed:1"]

@@ -113,6 +113,7 @@ SMALL = {
 def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
     tmp_path, monkeypatch, capsys
 ):
+    """In `SMALL`, docs/b.md has three bad links, and the guide has markup that must stay text."""
     root, made = write(tmp_path / "project", SMALL), tmp_path / "site"
     pages = {manual.page_name(file): SitePage(file) for file in manual.manual_files(root)}
     book = Book(root, pages, {"Guides": {"docs/guides/a": "A"}})
@@ -163,6 +164,10 @@ def files_in(folder):
 
 
 def test_a_second_site_replaces_the_first_and_keeps_added_files(tmp_path):
+    """A rebuild deletes only the files that the last build wrote, which the file `LIST` names.
+
+    It ignores listed paths outside the folder, and refuses to overwrite a file that the user added.
+    """
     folder, mine = tmp_path / "site", {"CNAME": "mine", "old/notes.html": "mine"}
     replace_site(folder, write(tmp_path / "first", {"index.html": "1", "old/page.html": "1"}))
     write(folder, mine)
@@ -178,6 +183,7 @@ def test_a_second_site_replaces_the_first_and_keeps_added_files(tmp_path):
 
 
 def test_the_site_of_an_earlier_release_is_overwritten(tmp_path):
+    """Earlier releases wrote no list of their files, so only same-named files are replaced."""
     folder = write(tmp_path / "site", {"index.html": "old", "CNAME": "mine"})
 
     replace_site(folder, write(tmp_path / "new", {"index.html": "new"}))
@@ -186,6 +192,7 @@ def test_the_site_of_an_earlier_release_is_overwritten(tmp_path):
 
 
 def test_each_old_page_of_the_manual_has_a_page_with_its_subject():
+    """No old address falls back to the manual's index for lack of a better page."""
     moved = manual.redirects(map(manual.page_name, manual.manual_files(ROOT)))
 
     assert [old for old, new in moved.items() if new == "docs/index"] == []

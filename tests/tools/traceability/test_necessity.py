@@ -1,4 +1,8 @@
-"""Each invariant catches a defect that no other does, or has a listed reason to be kept."""
+"""Each invariant catches a defect that no other does, or has a listed reason to be kept.
+
+An entry of `necessity.toml` (`PAGE`) has that defect as `change`, with the scope (small cluster)
+that shows it, or else that reason as `stays`.
+"""
 
 import json
 from collections import Counter
@@ -50,23 +54,27 @@ def test_every_invariant_has_a_defect_that_only_it_catches_or_a_reason_to_stay()
 
 
 def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
-    """What only looks true, what the prover alone asks, and the invariants of FenceCore."""
-    standing = {each.invariant: each.why for each in exemptions()}
+    """Each invariant has either an entry or an exemption, and never both.
+
+    It is exempt if the unchanged protocol violates it (`TEMPTING`), if only the prover checks it
+    (`PROVED`), or if it belongs to the benchmark model FenceCore (`MEASURE`) or to a repair.
+    """
+    exempt = {each.invariant: each.why for each in exemptions()}
     broken = {finding.invariant for finding in FINDINGS}
 
-    assert not standing.keys() & read_entries().keys()
+    assert not exempt.keys() & read_entries().keys()
     assert (
         set(spec_invariant_names()) | searched_invariants().keys()
-        == standing.keys() | read_entries().keys()
+        == exempt.keys() | read_entries().keys()
     )
-    assert Counter(standing.values()) == {
+    assert Counter(exempt.values()) == {
         TEMPTING: 18,
         PROVED: 27,
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }
-    assert {invariant for invariant, why in standing.items() if why == TEMPTING} <= broken
-    assert {invariant for invariant, why in standing.items() if why == PROVED} <= set(
+    assert {invariant for invariant, why in exempt.items() if why == TEMPTING} <= broken
+    assert {invariant for invariant, why in exempt.items() if why == PROVED} <= set(
         invariant_names()
     )
 
@@ -112,11 +120,19 @@ def test_each_reason_to_keep_an_invariant_has_at_least_40_characters() -> None:
 
 
 def test_a_defect_caught_by_two_invariants_shows_neither_to_be_necessary() -> None:
-    """D50 takes a record in a retired range, and the control plane lists a head of it."""
+    """The defect D50 writes to a retired range, which violates two invariants in the scope "split".
+
+    The range takes a record, and the control plane lists an active segment for it.
+    """
     assert find_entry(DEFECTS_BY_NAME["D50"], "split") is None
 
 
 def test_a_wrong_necessity_entry_is_reported(golden) -> None:
+    """Each wrong result gives one problem.
+
+    In turn: the invariant holds, another one breaks too, the search is unfinished, and the number
+    of states has changed.
+    """
     entry = Necessity("a_restart_keeps_nothing", "D116", "recover", 1)
     good = NecessityResult(entry, falls=True, others=None, states=1, is_whole=True)
     where = "a_restart_keeps_nothing: D116 in recover"

@@ -1,4 +1,8 @@
-"""Every property is kept by a check of some kind, and the table says which."""
+"""Every property is kept by a check of some kind, and the table says which.
+
+Safety properties are numbered with S, and liveness properties with P. A check of the kind "pinned"
+is an ordinary test.
+"""
 
 from dataclasses import replace
 
@@ -27,13 +31,17 @@ def test_every_property_is_covered_by_checks(kept: tuple[Guarantee, ...]) -> Non
 
 
 def test_the_liveness_properties_have_inevitability_checks(kept: tuple[Guarantee, ...]) -> None:
-    """[ROL-38, ROL-39, RFR-30, RDG-32, RFR-32, ROL-42, RFR-15] However long, once faults stop."""
+    """[ROL-38, ROL-39, RFR-30, RDG-32, RFR-32, ROL-42, RFR-15] These properties have such a check.
+
+    A check of the kind "inevitable" shows that a goal is always reached once the faults stop.
+    """
     inevitable = [each.name for each in kept if "inevitable" in each.kinds]
 
     assert inevitable == ["P1", "P2", "P3", "P4", "P5", "P6", "P9", "P10"]
 
 
 def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], golden) -> None:
+    """Any property needs some check, and a liveness property needs more than ordinary tests."""
     first, progress = kept[0], kept[-1]
 
     golden("spec", list(replace(first, by={}).coverage_gaps()), "S1")
@@ -41,7 +49,7 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], 
 
 
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
-    """[RDG-4] A hole is stepped over: its replies are pinned by tests alone."""
+    """[RDG-4] The property that reads skip gaps is checked only by tests, and its row names one."""
     (guarantee,) = (each for each in kept if each.name == "S19")
 
     assert guarantee.kinds == ("pinned",)

@@ -1,4 +1,7 @@
-"""Every rule has code, a test and something that breaks it, and nothing is cited in vain."""
+"""Every rule has code, a test and something that breaks it, and nothing is cited in vain.
+
+What breaks a rule is a seeded defect, or a mutant: a small automatic edit of the reference.
+"""
 
 import json
 from dataclasses import replace
@@ -43,7 +46,7 @@ def table() -> tuple[SpecRuleRow, ...]:
 def test_every_rule_has_code_a_test_and_a_change_that_breaks_it(
     table: tuple[SpecRuleRow, ...],
 ) -> None:
-    """Each is kept, shown and broken, and nothing is cited in vain."""
+    """The table has no gap, such as a rule without a test or a citation of an unknown rule."""
     missing = table_gaps(table)
 
     assert not missing, "\n".join(missing)
@@ -52,6 +55,7 @@ def test_every_rule_has_code_a_test_and_a_change_that_breaks_it(
 def test_a_rule_that_loses_its_code_its_tests_or_its_breakers_is_named(
     table: tuple[SpecRuleRow, ...], golden
 ) -> None:
+    """Every twelfth rule is stripped of its links, and each gets the same three complaints."""
     said = set()
     for row in table[::12]:
         bare = replace(row, code=(), tests=(), defects=(), mutant=None)
@@ -123,6 +127,7 @@ def test_code_is_linked_only_to_the_rules_that_its_docstring_cites(tmp_path: Pat
 def test_invariants_and_defects_do_not_count_as_implementing_a_rule(
     page: str, tmp_path: Path
 ) -> None:
+    """Citations count neither in these files nor in a function that calls itself an overlay."""
     folder = tmp_path / "checker/model/malachi/mechanisms"
     folder.mkdir(parents=True)
     (folder / page).parent.mkdir(exist_ok=True)
@@ -167,6 +172,7 @@ def recheck_mutants(chosen):
 
 @pytest.mark.slow
 def test_a_listed_mutant_makes_the_test_of_its_rule_fail() -> None:
+    """To save time, only every sixth of the mutants that test_ranges.py catches is run."""
     quick = [each for each in breaking.listed_mutants() if "test_ranges.py" in each.test][::6]
 
     assert quick

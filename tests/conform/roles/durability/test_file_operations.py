@@ -147,6 +147,7 @@ def contents(image):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SURVIVORS)
 def test_a_kill_leaves_the_real_folder_and_a_power_loss_only_what_is_synced(name, tmp_path):
+    """`SURVIVORS` has each program, and its files after all unsynced changes are lost."""
     program, survivors = SURVIVORS[name]
     translator, folder = translated(program, tmp_path)
     files = after(translator.operations)

@@ -1,4 +1,9 @@
-"""Kills, power losses, damaged files and pending answers in `conform run --role`."""
+"""Kills, power losses, damaged files and pending answers in `conform run --role`.
+
+`VARIANTS` has correct and faulty stores by name. A workload is the script that a node runs while
+faults are injected; a store has a short one (index 0) and a long one. A vnode is a node of the
+control plane, and a revision is a version of the protocol.
+"""
 
 import os
 import re
@@ -108,6 +113,10 @@ def test_a_store_that_loses_data_fails_and_the_operation_is_named(name, only, fa
     ],
 )
 def test_a_crash_in_a_repair_or_a_cleanup_is_tried(name, fault, conform, monkeypatch):
+    """These stores lose data only if they crash while repairing a log or deleting old logs.
+
+    A repair runs at a restart, so its report includes the start of a new process.
+    """
     shorten(monkeypatch, 7 if name.startswith("deletions") else 3, power_losses=30)
 
     code, said = conform(VARIANTS[name].argv, POWER)
@@ -119,7 +128,11 @@ def test_a_crash_in_a_repair_or_a_cleanup_is_tried(name, fault, conform, monkeyp
 
 @pytest.mark.parametrize("name", ["unnamed-draft", "sqlite-wal-full", "lmdb", "lmdb-unsynced"])
 def test_a_store_on_an_engine_passes_only_if_the_engine_syncs(name, conform, monkeypatch):
-    """The second start syncs all files, among them those that the engine had mapped."""
+    """The store runs three steps and restarts.
+
+    At the restart it syncs all its files, including those that its database engine had mapped into
+    memory. That must not prevent a verdict.
+    """
     variant, short = VARIANTS[name], WORKLOADS["store"][0]
     if not variant.is_installed:
         pytest.skip(f"pip install {variant.package}")
@@ -153,6 +166,7 @@ def test_a_checksum_has_to_cover_all_of_a_large_record(conform, tmp_path, monkey
 
 
 def test_an_old_file_is_damaged_too(conform, monkeypatch):
+    """This store does not verify its older logs, so damage to the first one, 0.log, exposes it."""
     shorten(monkeypatch, 5, damages=30)
 
     code, said = conform(VARIANTS["old-logs-unchecked"].argv, DAMAGE)
@@ -162,6 +176,7 @@ def test_an_old_file_is_damaged_too(conform, monkeypatch):
 
 
 def test_a_torn_write_does_not_excuse_a_state_that_the_vnode_never_had(conform, monkeypatch):
+    """This vnode has no checksums, so damage can give it a wrong state and not just an old one."""
     shorten(monkeypatch, 7, role="vnode")
 
     code, said = conform((sys.executable, str(STORES / "unchecked_vnode.py")), DAMAGE, role="vnode")
@@ -203,7 +218,10 @@ def test_a_crash_of_the_program_is_no_limit_of_tracing(obstacle, conform, tmp_pa
 
 
 def test_a_log_is_damaged_although_the_last_step_has_emptied_it(conform, monkeypatch):
-    """This store writes a checkpoint at each start."""
+    """This store empties its log into a checkpoint at each start, and the workload ends with one.
+
+    Its faulty reading of the log is found only if the files of an earlier step are damaged too.
+    """
     short = WORKLOADS["store"][0]
 
     def script(layout, state):
@@ -220,6 +238,7 @@ def test_a_log_is_damaged_although_the_last_step_has_emptied_it(conform, monkeyp
 
 @pytest.mark.usefixtures("few_faults")
 def test_the_progress_counts_and_weighs_the_runs_of_durability(conform, monkeypatch):
+    """After the first of two runs, less than half is done, because the second is longer."""
     shown = []
 
     def show(text):
@@ -307,6 +326,7 @@ def test_answering_before_writing_fails_in_an_earlier_revision_too(only, conform
 
 @pytest.mark.usefixtures("few_faults")
 def test_a_reply_that_overtakes_a_pending_write_fails(conform):
+    """This store acknowledges a repeated batch while the write of the original is still pending."""
     code, said = conform(with_log("group-commit,repeat-overtakes").argv, POWER)
 
     assert code == Exit.BROKEN
@@ -316,7 +336,11 @@ def test_a_reply_that_overtakes_a_pending_write_fails(conform):
 @pytest.mark.usefixtures("few_faults")
 @pytest.mark.parametrize(("stale", "code"), [("before", Exit.OK), ("first", Exit.BROKEN)])
 def test_an_unsynced_deletion_may_only_take_back_the_latest_step(stale, code, conform, tmp_path):
-    """The store writes an undo file before each change, and commits by deleting that file."""
+    """The store writes an undo file before each change, and commits by deleting it without a sync.
+
+    A power loss can bring the undo file back. If it restores the previous content ("before"), that
+    is a warning. If it deletes the whole data file ("first"), that is a failure.
+    """
     undo = """
     const undo = path.join(this.root, "undo"), file = path.join(this.root, name);
     const before = fs.existsSync(file) ? fs.readFileSync(file, "utf8") : null, first = null;

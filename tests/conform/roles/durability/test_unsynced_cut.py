@@ -26,6 +26,11 @@ from testbed.defects.stores import VARIANTS
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 def test_an_append_that_overtakes_the_cut_of_a_torn_record_loses_a_confirmed_batch(tmp_path):
+    """The test edits the store's log by hand, as two power losses could.
+
+    The second leaves the rest of a torn record behind a newer one. The store then no longer lists
+    its copy, although it had confirmed the first batch.
+    """
     command = VARIANTS["cut-not-synced"].argv
     programs = Programs({"store": lambda: start_over_pipes(command, Limits())}, tmp_path)
     store, segment = first_nodes(small_layout())["b1"], segment_of(ROOT, 0, OWN)
