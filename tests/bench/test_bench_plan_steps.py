@@ -5,6 +5,11 @@ from malachi_model.checker.model.parallel.campaign import ClusterSampler
 
 
 def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, capsys):
+    """Seeds 1 to 3 are played at step 1 of the plan, which is the repair `fetch-topic`.
+
+    The stub makes only the second run fail. No verdict is left over, so the third run was played
+    too.
+    """
     verdicts = iter([set(), {"an invariant"}, set()])
     monkeypatch.setattr(ClusterSampler, "_unexplained", lambda *_: next(verdicts))
 

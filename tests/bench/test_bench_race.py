@@ -1,4 +1,9 @@
-"""The benchmark against other model checkers: its model, its parsers and its measurements."""
+"""The benchmark against other model checkers: its model, its parsers and its measurements.
+
+Every checker (an *entrant*) searches the same small model, whose `Size` gives the numbers of
+frontends, segments and batches. At the size `SMALL` it has 2,857 states and 12,612 transitions. A
+*lane* holds one checker's results, and `race.strangers` lists the checkers whose counts are wrong.
+"""
 
 import re
 import sys
@@ -21,7 +26,7 @@ from bench.peers.workshop import HERE, MissingError, Ready, Workshop
 
 SMALL = Size(2, 1, 1)
 DEFECT = Size(2, 2, 2, defect=True)
-PAN = """State-vector 28 byte, depth reached 85, errors: {errors}
+SPIN_OUTPUT = """State-vector 28 byte, depth reached 85, errors: {errors}
     23867 states, stored
     95648 states, matched
    119515 transitions (= stored+matched)
@@ -30,7 +35,7 @@ TLC = """Model checking completed. No error has been found.
 119,515 states generated, 23,867 distinct states found, {left} states left on queue.
 The depth of the complete state graph search is 27.
 """
-VERIFIER = "Status:\n\n\t{status}\n\n\t23867 states, 119514 rules fired in 1s.\n"
+RUMUR_OUTPUT = "Status:\n\n\t{status}\n\n\t23867 states, 119514 rules fired in 1s.\n"
 
 
 @pytest.mark.slow_except(every=2)
@@ -43,6 +48,9 @@ def test_the_plain_loop_finds_the_known_states_and_transitions(size: Size) -> No
 
 
 def test_the_defect_breaks_an_invariant_in_six_steps() -> None:
+    """The defect seals a segment where the frontend believes that it ends, without asking the
+    store.
+    """
     found = explore(DEFECT)
 
     assert found.broken is not None
@@ -75,14 +83,14 @@ def test_a_model_for_each_checker_names_every_invariant() -> None:
 
 
 def test_the_counts_of_spin_leave_the_initial_state_out_of_the_transitions() -> None:
-    assert spin.counts(PAN.format(errors=0)) == Counts(23_867, 119_514)
+    assert spin.counts(SPIN_OUTPUT.format(errors=0)) == Counts(23_867, 119_514)
 
 
 @pytest.mark.parametrize(
     "output",
     [
-        PAN.format(errors=1),
-        "error: max search depth too small\n" + PAN.format(errors=0),
+        SPIN_OUTPUT.format(errors=1),
+        "error: max search depth too small\n" + SPIN_OUTPUT.format(errors=0),
         "errors: 0",
     ],
     ids=["an error", "a bound met", "no counts"],
@@ -102,12 +110,12 @@ def test_a_search_of_tlc_that_left_states_is_refused() -> None:
 
 
 def test_the_counts_of_rumur_are_states_and_rules_fired() -> None:
-    assert rumur.counts(VERIFIER.format(status="No error found.")) == Counts(23_867, 119_514)
+    assert rumur.counts(RUMUR_OUTPUT.format(status="No error found.")) == Counts(23_867, 119_514)
 
 
 def test_a_search_of_rumur_with_an_error_is_refused() -> None:
     with pytest.raises(FailedError):
-        rumur.counts(VERIFIER.format(status="1 error(s) found."))
+        rumur.counts(RUMUR_OUTPUT.format(status="1 error(s) found."))
 
 
 @pytest.mark.parametrize(
@@ -132,6 +140,7 @@ def test_counts_are_read_from_the_last_line_that_is_json() -> None:
 
 
 def test_the_constants_of_a_model_are_replaced_one_by_one() -> None:
+    """The models for Rumur and TLC both get F=3 frontends, S=2 segments, B=1 batch and DEFECT=1."""
     size = Size(3, 2, 1, defect=True)
 
     murphi = rumur.with_constants((HERE / "fencecore.m").read_text(), size)
@@ -243,6 +252,10 @@ def test_checkers_are_compared_with_each_other_when_the_true_counts_are_unknown(
 
 
 def test_the_first_run_of_our_checker_is_reported_separately(tmp_path: Path) -> None:
+    """The fake command prints the size's F as its states and its B as its transitions, both 1.
+
+    It is run once for a lane of its own, and then twice like any other checker.
+    """
     told = f'{sys.executable} -c \'print("{{{{\\"states\\": {{F}}, \\"transitions\\": {{B}}}}}}")\''
 
     lanes = _race(tmp_path, pythons.ours(told), size=Size(1, 1, 1))
@@ -274,6 +287,7 @@ def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
 def test_a_checker_that_times_out_is_reported_with_a_lower_bound_relative_to_ours(
     tmp_path: Path,
 ) -> None:
+    """The checker is stopped after 1 s. If ours takes 0.5 s, it is more than twice as slow."""
     entrant = Entrant("slow", "slow", _sleeping)
     rules = race.Rules(runs=1, long=60, limit=1)
 

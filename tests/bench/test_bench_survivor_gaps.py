@@ -1,4 +1,8 @@
-"""The benchmark that stores a run for a surviving mutant shrinks that run first."""
+"""The benchmark that stores a run for a surviving mutant shrinks that run first.
+
+A *mutant* is a copy of the rules with one small automatic change. A run *kills* it if the mutant
+fails in that run, and it *survives* if no test kills it.
+"""
 
 from functools import partial
 
@@ -31,6 +35,10 @@ def stage_after_writes():
 
 
 def test_a_run_in_which_a_mutant_raises_an_error_is_shrunk(mutant):
+    """A broker stops, so the coordinator misses its report and the mutant raises.
+
+    The shrunk run has less than a third of the steps, and the mutant still fails in it.
+    """
     stage = stage_after_writes()
     stage.do(Stop(stage.brokers()[-1]))
     stage.coordinate(2)
@@ -43,6 +51,7 @@ def test_a_run_in_which_a_mutant_raises_an_error_is_shrunk(mutant):
 
 
 def test_a_run_that_a_mutant_passes_makes_no_test(mutant):
+    """No broker stops here, so the mutant never raises, and there is no run to store."""
     stage = stage_after_writes()
 
     assert short_run_that_kills(mutant, Run(stage.player, tuple(stage.script))) is None

@@ -1,4 +1,8 @@
-"""`simulate`, and what `check` looks at more closely: the audit, all shortest traces, progress."""
+"""`simulate`, and what `check` looks at more closely: the audit, all shortest traces, progress.
+
+A *walk* is a random run through a model. In the toy model `counters`, two counters rise step by
+step, and the invariant `below(k)` fails when the second reaches k.
+"""
 
 import json
 import re
@@ -46,6 +50,11 @@ def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, 
 def test_a_missed_goal_of_the_model_exits_1(
     model: Model, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """Each toy model fails to make progress in its own way.
+
+    A letter is lost again and again, nothing forces its delivery, a key is locked into its box, and
+    two philosophers deadlock.
+    """
     stands_for(monkeypatch, model)
 
     code = run(["check", "toy"])
@@ -57,6 +66,10 @@ def test_a_missed_goal_of_the_model_exits_1(
 def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A lasso is a run that ends in a loop.
+
+    Here a letter is posted and lost for ever, from the first state on.
+    """
     stands_for(monkeypatch, relay(losses=None))
 
     code = run(["check", "toy", "--format", "json"])
@@ -104,6 +117,10 @@ def test_a_complaint_of_the_audit_exits_1(
 def test_all_shortest_counterexamples_are_printed_on_request(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """The sum reaches 2 after two steps, each of which raises either counter.
+
+    So there are four shortest counterexamples: asking for 3 gives 3, and asking for 9 gives 4.
+    """
     invariant = replace(
         below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2
     )
@@ -187,6 +204,9 @@ def test_a_scope_that_nobody_knows_cannot_be_walked(
 )
 @pytest.mark.slow
 def test_walks_excuse_only_the_bugs_that_the_repairs_leave_open(scope, bugs, capsys):
+    """The verdict names the known bugs whose violations were tolerated: those with a repair that
+    the scope lacks.
+    """
     code = run(["simulate", scope, "--runs", "3"])
 
     verdict = capsys.readouterr().out.splitlines()[-2]

@@ -101,6 +101,9 @@ def test_a_signal_ends_a_check_with_what_it_found(number: signal.Signals) -> Non
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="the system does not tell processor time")
 def test_a_signal_ends_a_check_for_programs_with_what_it_found(golden) -> None:
+    """JSON is printed only at the end, so the test watches the CPU time to send its signal during
+    LARGE.
+    """
     command = [
         sys.executable,
         "-m",
@@ -126,7 +129,9 @@ def test_a_signal_ends_a_check_for_programs_with_what_it_found(golden) -> None:
 
 
 def processor_seconds(pid: int) -> float:
-    """How long a process ran on processors."""
+    """The CPU time of a process: `utime` plus `stime`, at indexes 11 and 12 after its name in
+    `stat`.
+    """
     fields = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -134,6 +139,7 @@ def processor_seconds(pid: int) -> float:
 def test_an_interrupt_shows_the_defects_that_were_searched_before_it(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Ctrl-C arrives as the second of two searches begins."""
     searched: list[str] = []
 
     def search(model: Model, **_: object) -> Report:
@@ -179,7 +185,10 @@ def test_an_interrupt_while_the_program_is_loaded_is_told_in_one_line(
 
 @pytest.mark.slow
 def test_a_slow_reader_gets_the_whole_report_of_an_unbuffered_python() -> None:
-    """The watchdog's timer interrupts a write that waits for a full pipe."""
+    """The report is larger than a pipe's 64 KiB, so the command blocks while the test sleeps.
+
+    The command's watchdog timer interrupts that write, and the rest must not be lost.
+    """
     command = [sys.executable, "-u", "-m", "malachi_model.checker", "scopes", "--format", "json"]
 
     with subprocess.Popen(command, stdout=PIPE, bufsize=0) as process:

@@ -74,6 +74,10 @@ def test_a_setting_is_given_once(
 
 @pytest.mark.slow
 def test_only_repeatable_options_and_program_arguments_may_be_given_twice() -> None:
+    """`--only` may be repeated.
+
+    The second command repeats `--tcp` and names a missing program, and is refused.
+    """
     only = ("--only", "core-a-keyspace-*", "--only", "core-a-topic-needs-*")
     program = ("--", "/no/such/program", "--seed", "1", "--seed", "2")
 
@@ -101,7 +105,7 @@ def test_a_size_that_no_memory_has_is_refused(
 def test_a_folder_that_takes_no_files_is_refused(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Who may do anything is told that it may be written."""
+    """For root, the permissions say that `/proc` is writable, yet no file can be created there."""
     assert run(["check", "race", "--spill", "/proc"]) == Exit.USAGE
     golden("check", capsys.readouterr().err, "'/proc'")
 
@@ -157,6 +161,10 @@ def test_a_numeric_option_refuses_an_invalid_number_in_one_line(
 
 @pytest.mark.parametrize("seconds", [float("inf"), 1e300, 1e7])
 def test_the_solver_accepts_any_timeout(seconds: float) -> None:
+    """Without constraints, the solution is empty.
+
+    The point is that a huge timeout raises no error.
+    """
     asked = Solver(seconds)
 
     assert asked.satisfying_values() == {}

@@ -15,6 +15,11 @@ from tests.support.outputs.schemas import validator
 def test_a_scope_is_marked_with_the_options_that_it_goes_with(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
+    """Each row begins with two marks.
+
+    The first is `*` for a scope of the default check, or `+` for one that `--deep` adds. The second
+    is `d` if it takes `--data symbolic`, or `s` if it takes `--symmetry`.
+    """
     run(["scopes"])
     lines = capsys.readouterr().out.splitlines()
     run(["scopes", "--format", "json"])
@@ -60,6 +65,9 @@ BOUNDED = (*SCOPES, *filter(None, map(scope_named, OTHERS)))
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", BOUNDED, ids=lambda scope: scope.name)
 def test_every_bound_is_described_in_a_complete_phrase_with_correct_plurals(scope: Scope) -> None:
+    """No phrase may end in stray punctuation or a dangling word such as "of", or have a plural as
+    in "1 batches".
+    """
     for text in scope.build().bounds.values():
         assert re.search(r"[\w)\]]$", text), text
         assert not re.search(r"\b(for|of|at most|with|through)$", text), text

@@ -1,4 +1,8 @@
-"""`malachi-model spec`: every name of the source leads to its rules."""
+"""`malachi-model spec`: every name of the source leads to its rules.
+
+The *source* is Malachi's Elixir module `Malachi.Broker`. `find(name).clauses` are the numbered
+rules of the specification that a name leads to.
+"""
 
 import json
 import os
@@ -25,6 +29,9 @@ from tests.support.outputs.schemas import validator
 
 @pytest.mark.parametrize("name", sorted(FUNCTIONS))
 def test_every_function_of_the_source_leads_to_its_rules(name: str) -> None:
+    """A function is also found as Elixir spells it: `x?` for `is_x`, with an arity, or with
+    parentheses.
+    """
     assert find(name).kind == "function"
     assert find(name.removeprefix("is_") + "?").clauses == find(name).clauses
     assert find(f"{name}/5") == find(f"{name}()") == find(name)
@@ -41,7 +48,7 @@ OPTIONS = ("min_domains", "replication_factor", "segment_max_bytes", "spread_by"
 
 
 def test_the_source_has_forty_three_functions() -> None:
-    """One of its names, domain_violations, has two forms."""
+    """`FUNCTIONS` has 42 names, because `domain_violations` names two functions."""
     assert len(FUNCTIONS) + 1 == 43
 
 
@@ -82,6 +89,10 @@ def test_any_word_leads_to_the_rules_that_say_it(word: str, rule_id: str) -> Non
 
 @pytest.mark.parametrize("word", ["seals", "sealing", "Seals"])
 def test_a_word_is_found_in_any_form_and_the_rules_that_it_names_come_first(word: str) -> None:
+    """The rules with "seal" in their title come before those that have it only in their text.
+
+    The first is "Seal a topic".
+    """
     found = [each.id for each in find(word).clauses]
 
     titles = ["seal" in clause_of(each).title.lower() for each in found]
@@ -91,6 +102,10 @@ def test_a_word_is_found_in_any_form_and_the_rules_that_it_names_come_first(word
 
 
 def test_several_words_are_looked_for_together_and_the_nearest_comes_first() -> None:
+    """The words "of" and "a" are dropped.
+
+    The best match is "Find the sealed segments that are short of copies".
+    """
     (found,) = find_all(["sealing", "copies of", "a segment"])
 
     assert (found.kind, found.name) == ("words", "sealing copies segment")

@@ -1,4 +1,8 @@
-"""Which defects the search alone catches, the prover alone, or both."""
+"""Which defects the search alone catches, the prover alone, or both.
+
+A *defect* is a bug that we put into the rules on purpose. The prover *refutes* it if some step of
+the proof (an *obligation*) fails with it. `REFUTED` and `KNOWN` record that step and its invariant.
+"""
 
 import json
 from dataclasses import replace
@@ -34,7 +38,10 @@ def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int
 def test_one_table_shows_which_defects_the_search_and_the_prover_catch(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """[ROL-6] With the invariant of each, and the reason where the prover does not look."""
+    """[ROL-6] Both catch D09, a wrong counter after a seal.
+
+    D61 is a bug in merges, and the table says why the prover does not try it.
+    """
     code = run(["defects", "D09", "D61", "--strength"])
     out = capsys.readouterr().out
 
@@ -62,6 +69,10 @@ def test_json_says_whether_the_search_and_the_prover_catch_a_defect(
 
 @pytest.mark.slow
 def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
+    """With D59, an empty page does not advance the cursor.
+
+    The result would be None if the recorded step held.
+    """
     assert strength.confirm_refutation("D59") == strength.KNOWN["D59"]
 
 
@@ -69,6 +80,9 @@ def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
 def test_a_defect_that_is_refuted_no_more_is_a_failure(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """The record is changed to name an invariant that D09 does not violate, so the prover cannot
+    confirm it.
+    """
     other = REFUTED["D09"]._replace(invariant="a_latch_names_the_end_of_its_log")
     monkeypatch.setitem(strength.REFUTED, "D09", other)
 

@@ -56,6 +56,10 @@ def test_the_explorer_sends_a_bug_that_it_cannot_open_to_its_description(bug, ca
     ],
 )
 def test_the_commands_that_a_refusal_suggests_work(command, last_exit, capsys):
+    """Each command is refused with advice.
+
+    All commands in that advice are run, and none may be refused.
+    """
     assert run(command.split()) == Exit.USAGE
     suggested = re.findall(r"malachi-model ((?:judge|explore) [^;`\n]+)", capsys.readouterr().err)
 

@@ -50,6 +50,10 @@ SPELLINGS: dict[str, Callable[[str], bytes]] = {
 def test_a_file_says_the_same_however_it_was_saved(
     kind: str, spelling: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """The command reads the file as plain UTF-8, and then in the other form.
+
+    Its exit code and output must be equal, and not just because it refuses both.
+    """
     command, text = FILES[kind]
     path = tmp_path / ("it.toml" if command[-1] in {"run", "known"} else "it.jsonl")
     paths = [str(path)] * (2 if command[-1] == "diff" else 1)

@@ -45,12 +45,17 @@ def test_an_error_replaces_the_reports_of_an_earlier_run(green, command):
 
 
 def test_a_command_that_is_killed_leaves_no_earlier_report(green):
+    """A command calls `outdate` as it starts.
+
+    If nothing follows, the JUnit file must already show a failure.
+    """
     ReportFiles(["check", *green[2]]).outdate()
 
     assert is_red(green[0])
 
 
 def test_an_error_after_a_report_was_written_is_added_to_it(tmp_path):
+    """The JUnit file is written, and then the Markdown page fails because its folder is missing."""
     junit = tmp_path / "junit.xml"
 
     code = run(["check", SMALL, "--junit", str(junit), "--markdown", str(tmp_path / "no/page")])

@@ -1,4 +1,8 @@
-"""`simulate --protocol target`, as its users see it."""
+"""`simulate --protocol target`, as its users see it.
+
+A *role* is the code of one kind of node, such as the store. A *race* is a named interleaving whose
+occurrences the random runs count. `service_due` counts the runs in which liveness was required.
+"""
 
 import json
 from dataclasses import replace
@@ -68,6 +72,10 @@ def test_shards_count_the_same_races_as_the_whole(capsys):
 
 
 def test_verbose_has_a_row_for_each_race_for_liveness_and_for_costs(capsys):
+    """The rows lie between the first line and the last four.
+
+    "sent" begins the heading of the costs.
+    """
     assert run([*SIMULATE, "--runs", "1", "-v"]) == Exit.OK
     lines = capsys.readouterr().out.splitlines()
 
@@ -119,6 +127,10 @@ def test_a_failing_run_names_the_edits(capsys, monkeypatch):
 
 
 def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys, monkeypatch):
+    """The saved run delivers the faulty store's early `Stored` reply.
+
+    The real store has not sent one at that point, so the case cannot be played on it.
+    """
     monkeypatch.setattr(
         random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
     )
@@ -165,6 +177,10 @@ def test_a_shrunk_script_plays_again_to_the_same_violation():
     ],
 )
 def test_a_role_that_misbehaves_is_the_users_error(mistake, said, capsys, monkeypatch):
+    """The store returns no pair, returns no state, sends something that is no message, or raises.
+
+    The error says so in its first line, and marks the step that delivers the `Append`.
+    """
     monkeypatch.setattr(random_runs, "TARGET_SAMPLER", TargetSampler(on_append(mistake)))
 
     assert run(SIMULATE) == Exit.USAGE
@@ -184,6 +200,9 @@ def test_incompatible_options_of_simulate_are_refused(arguments, capsys):
 
 @pytest.mark.slow
 def test_the_tally_of_a_batch_is_cached(tmp_path, monkeypatch, capsys):
+    """The result of two runs is in the cache afterwards, but not for the same seeds of another
+    protocol.
+    """
     monkeypatch.delenv(SWITCH)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     (sample,) = random_runs.make_samples(TargetSampler(), range(2))

@@ -1,4 +1,9 @@
-"""The verdict on a case says which rules have run, and what the run has left out."""
+"""The verdict on a case says which rules have run, and what the run has left out.
+
+A *case* is a scripted run in TOML. `TARGET` is the header of one with three brokers. The step
+`STOP` stops broker b1, and `SERVE` tests liveness: it checks that clients are served. A *frozen
+revision* is an earlier version of the target's rules, which older cases still run on.
+"""
 
 import json
 
@@ -65,12 +70,14 @@ def test_every_verdict_says_if_a_frozen_revision_ran(judged, revision, steps, ve
 
 
 def test_a_case_without_a_revision_is_not_hidden_among_current_ones(judged):
+    """The second of the three cases names no revision, and so runs on the first one."""
     conclusion = judged(target() + SERVE, TARGET + SERVE, target() + SERVE)
 
     assert conclusion["protocol"] == f"target protocol; target protocol, frozen revision {FIRST}"
 
 
 def test_a_pass_names_liveness_if_the_faults_were_too_many(judged):
+    """The coordinator c1 stops for good, so the second `SERVE` cannot require liveness."""
     conclusion = judged(target() + SERVE + STOP.replace("b1", "c1") + SERVE)
 
     assert (conclusion["verdict"], untested(conclusion)) == ("PASS", ["liveness"])
@@ -79,6 +86,9 @@ def test_a_pass_names_liveness_if_the_faults_were_too_many(judged):
 @pytest.mark.slow
 @pytest.mark.parametrize("option", CONDITIONAL_OPTIONS)
 def test_an_option_of_serve_that_was_tried_is_not_called_untested(judged, option):
+    """These options add a test only if the cluster's state allows it, so the case first prepares
+    that state.
+    """
     before = STOP + RESTART
     if option == "adds_a_vnode":
         # It needs a spare vnode, and work for the coordinator: here a full segment.
@@ -90,6 +100,7 @@ def test_an_option_of_serve_that_was_tried_is_not_called_untested(judged, option
 
 
 def test_a_pass_names_an_option_of_serve_that_was_left_out(judged):
+    """`Serve` cuts off a primary only if some step came before it, and here none did."""
     conclusion = judged(f"{target()}{SERVE}cuts_off_a_primary = true\n")
 
     assert (conclusion["verdict"], untested(conclusion)) == ("PASS", ["cuts_off_a_primary"])
@@ -97,6 +108,11 @@ def test_a_pass_names_an_option_of_serve_that_was_left_out(judged):
 
 @pytest.mark.parametrize(("expectation", "exit_code"), [("", 0), ('reply = {type = "Ok"}', 3)])
 def test_an_expectation_after_the_expected_violation_is_no_pass(judged, expectation, exit_code):
+    """A case ends at the violation that it expects, here that of the seeded defect T05.
+
+    A produce after it never runs. If it expects a reply, the verdict is therefore undecided (exit
+    code 3).
+    """
     counterexample = case_of_run(target_defect_named("T05").play(), Heading("lost"), "T05")
 
     conclusion = judged(case_to_toml(counterexample) + PRODUCE + expectation)

@@ -30,6 +30,9 @@ CASE = Path(__file__).parents[1] / "data" / "cases" / "calls" / "other-offset-is
     ],
 )
 def test_a_recorded_term_is_told_as_a_phrase(term, said):
+    """In a recording, `["t", 0]` is range 0 of topic t, and `[["t", 0], 3]` is segment 3 of that
+    range.
+    """
     assert in_brief(term) == said
 
 
@@ -38,6 +41,7 @@ def test_a_long_term_is_cut_and_says_how_long_it_is():
 
 
 def test_the_story_of_a_case_has_phrases_and_no_json(capsys):
+    """In this case, frontend `a` creates topic `t`, and then opens a segment on broker `p`."""
     code = run(["run", str(CASE), "--story"])
 
     told = capsys.readouterr().out

@@ -14,14 +14,14 @@ import networkx as nx
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-FLOORS = ("spec", "reference", "checker")
+SOURCE_FOLDERS = ("spec", "reference", "checker")
 DEVELOPMENT = ("bench", "testbed", "tests")
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
 def modules() -> list[Path]:
     """The path of every module in the source folders."""
-    return sorted(path for floor in FLOORS for path in (ROOT / floor).rglob("*.py"))
+    return sorted(path for floor in SOURCE_FOLDERS for path in (ROOT / floor).rglob("*.py"))
 
 
 def dotted(path: Path) -> str:
@@ -34,7 +34,7 @@ KNOWN = {dotted(path) for path in modules()}
 
 
 @cache
-def imports(path: Path, packages: tuple[str, ...] = FLOORS) -> list[str]:
+def imports(path: Path, packages: tuple[str, ...] = SOURCE_FOLDERS) -> list[str]:
     """The modules of some packages that a module imports, wherever in it."""
     found = []
     for node in ast.walk(ast.parse(path.read_text("utf-8"))):
@@ -87,7 +87,7 @@ def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> Non
     assert found == []
 
 
-@pytest.mark.parametrize("folder", [*FLOORS, *DEVELOPMENT])
+@pytest.mark.parametrize("folder", [*SOURCE_FOLDERS, *DEVELOPMENT])
 def test_tests_and_benchmarks_share_code_only_through_the_testbed(folder) -> None:
     """The tests of the benchmarks themselves, in `tests/bench`, are the one exception."""
     shared = {folder, "testbed"} if folder in DEVELOPMENT else set()
@@ -115,7 +115,7 @@ def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
 
 
 def test_no_two_folders_import_each_other() -> None:
-    """A circle through further folders counts too, and so does one with a folder's own modules."""
+    """Longer cycles count too, and so does a cycle between a folder and one of its subfolders."""
     paths = {dotted(path): path for path in modules() if path.is_relative_to(ROOT / "checker")}
     graph = nx.DiGraph(
         folders_that_differ(path, paths[name])
@@ -160,7 +160,11 @@ REWRITERS = {
 
 
 def test_only_one_module_inserts_probes() -> None:
-    """A node that is added to a parsed function cannot be compiled until it has a location."""
+    """A probe is code that is inserted into a rule to record which branches run.
+
+    The pattern finds all modules that insert code, because a new syntax node needs a location
+    before it can be compiled.
+    """
     adds_code = re.compile(r"NodeTransformer|fix_missing_locations|copy_location")
 
     sources = [*modules(), *(ROOT / "bench").rglob("*.py"), *(ROOT / "testbed").rglob("*.py")]
@@ -191,6 +195,10 @@ def allowed(table: int) -> dict[str, set[str]]:
     [*enumerate(["checker", "checker.model", "checker.model.target", "checker.model.malachi"])],
 )
 def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
+    """The page has one table for the subfolders of each of these packages, in this order.
+
+    Every subfolder needs a row.
+    """
     may, found = allowed(table), set()
 
     for path in modules():
@@ -236,6 +244,10 @@ def core(tmp_path_factory):
     ],
 )
 def test_the_core_works_without_the_other_parts(core, line, code, printed) -> None:
+    """`prove` is not part of the core.
+
+    Its failure shows that the reduced copy is the one that runs.
+    """
     done = subprocess.run(
         [sys.executable, "-m", "malachi_model.checker", *line.split()],
         cwd=core,
@@ -251,7 +263,9 @@ def test_the_core_works_without_the_other_parts(core, line, code, printed) -> No
 
 def test_each_suppressed_warning_has_its_reason_on_the_same_line():
     bare = re.compile(r"\b(?:noqa: [A-Z0-9, ]+|type: ignore\[[a-z, -]+\])$", re.MULTILINE)
-    files = [path for folder in FLOORS + DEVELOPMENT for path in (ROOT / folder).rglob("*.py")]
+    files = [
+        path for folder in SOURCE_FOLDERS + DEVELOPMENT for path in (ROOT / folder).rglob("*.py")
+    ]
     ours = [path for path in files if not path.is_relative_to(ROOT / "tests" / "data")]
 
     assert [path for path in ours if bare.search(path.read_text("utf-8"))] == []

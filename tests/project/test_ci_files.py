@@ -84,6 +84,10 @@ def test_the_action_leaves_the_python_of_the_job_alone():
     ("index", "total", "name"), [(0, 1, "kept"), (0, 2, "kept-broker-0"), (1, 2, "kept-broker-1")]
 )
 def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path):
+    """The action's first shell step names the artifact.
+
+    In a matrix, it appends the job's name and index.
+    """
     step, output = shell_steps()[0], tmp_path / "output"
     runner = {"GITHUB_ACTION_PATH": str(ROOT), "GITHUB_OUTPUT": str(output)}
 
@@ -98,6 +102,11 @@ def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path)
 
 @pytest.mark.slow
 def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
+    """The test runs the action's shell steps on the pull request `source`, as GitHub's runner
+    would.
+
+    They must fail, annotate the wrong rule, and name both edits in the summary and the JUnit file.
+    """
     inputs = {name: each["default"] for name, each in ACTION["inputs"].items()}
     inputs["arguments"] = "roll 'fencecore-1-1-1'"
     home, temporary = tmp_path / "home", tmp_path / "runner"
@@ -172,6 +181,10 @@ def last_step(folder, ended=0, script="printf '%s\\n' \"$@\"", **given):
     ids=["passes", "fails", "dies"],
 )
 def test_the_action_tests_a_role(program, code, words, tmp_path):
+    """The store under test is the reference, an unfinished skeleton, or a program that dies.
+
+    The last prints an HTML tag, which must stay plain text in the summary.
+    """
     python = shlex.quote(sys.executable)
     (tmp_path / "store.py").write_text(role_skeleton("store"), "utf-8")
     (tmp_path / "summary.md").touch()
@@ -199,6 +212,7 @@ def test_the_action_tests_a_role(program, code, words, tmp_path):
     ],
 )
 def test_the_action_accepts_the_exit_codes_that_it_is_told(accept, ended, code, tmp_path):
+    """The program exits with `ended`. The step turns that into 0 if the input `accept` lists it."""
     done = last_step(tmp_path, ended, ACCEPT=accept)
 
     assert done.returncode == code
@@ -215,6 +229,10 @@ def test_the_action_accepts_the_exit_codes_that_it_is_told(accept, ended, code, 
     ],
 )
 def test_the_action_splits_its_inputs_as_a_shell_does(arguments, words, tmp_path):
+    """The fake program prints its arguments.
+
+    The user's come after the action's own, which end with summary.md.
+    """
     done = last_step(tmp_path, COMMAND="check # as before", ARGUMENTS=arguments)
 
     given = done.stdout.splitlines()
@@ -272,6 +290,9 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
 
 @pytest.mark.slow
 def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> None:
+    """No Docker is needed: the RUN lines and the ENTRYPOINT are run in an empty virtual
+    environment.
+    """
     lines = (ROOT / "Dockerfile").read_text("utf-8").replace("\\\n", " ").splitlines()
     runs = [line.removeprefix("RUN ") for line in lines if line.startswith("RUN ")]
     sources = copytree(ROOT, tmp_path / "source", ignore=LEFT_OUT)
@@ -303,6 +324,11 @@ def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> No
 
 
 def test_make_check_installs_the_tools_for_development_only_when_tests_need_them(tmp_path):
+    """With the lock file as `--constraint`, pip installs only the product.
+
+    As `--requirement`, it installs the tools too. Each must happen once, when a target first needs
+    it.
+    """
     for name in ("Makefile", "pyproject.toml", "requirements.lock"):
         shutil.copy(ROOT / name, tmp_path)
     python = tmp_path / "python"  # notes what it is asked, and makes a .venv of itself

@@ -56,6 +56,10 @@ def ci(tmp_path):
 
 
 def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readme(ci):
+    """`--list` splits the slow tests into several parts, from `rest` on.
+
+    A plain run has them as one part, `slow`.
+    """
     done, listed = ci(), ci("--list").stdout.split()
 
     begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
@@ -67,6 +71,11 @@ def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readm
 
 
 def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
+    """One command fails in each of three parts, and all other commands still run.
+
+    The summary has a command for each failed part and test. These parts also fail alone, while
+    others pass.
+    """
     faults = {"lint": "make lint", "standalone": "elixir", "slow": "not\\ after_check"}
 
     done = ci(faults=faults.values())
@@ -82,6 +91,10 @@ def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
 
 @pytest.mark.parametrize("parts", [("lint", "standalone"), ("standalone", "lint")])
 def test_standalone_runs_once_beside_lint_and_keeps_its_own_faults(parts, ci):
+    """The two parts run at the same time.
+
+    `.ci/lowest` belongs to `standalone`, so only that part fails.
+    """
     done = ci(*parts, faults=["lowest"])
 
     assert (done.returncode, done.called.count("lowest ")) == (1, 1)
@@ -110,6 +123,7 @@ def test_the_newest_python_runs_a_sample_by_default_and_all_quick_tests_in_long(
 
 
 def test_the_newest_python_is_not_skipped_where_it_cannot_be_installed(tmp_path):
+    """The PATH has only four basic tools, and nothing that could install a Python."""
     (tmp_path / ".ci").mkdir()
     shutil.copy(ROOT / ".ci" / "newest", tmp_path / ".ci")
     for name in ("requirements.lock", "pyproject.toml"):
@@ -167,6 +181,10 @@ def is_selected(selection, file, marks):
 
 @pytest.mark.parametrize("marks", KINDS)
 def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
+    """For each folder, count the pytest calls that would select a test with these marks.
+
+    The three counts are for a plain run, for all listed parts, and for `long`.
+    """
     folders = {each.parent.relative_to(ROOT) for each in ROOT.glob("tests/**/test_*.py")}
     folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
     if "after_check" in marks:

@@ -87,7 +87,7 @@ def is_shown(shown: str, printed: str) -> bool:
     [("a 1 b", True), ("waiting\na\nb\nmore", True), ("x a b", False), ("a b c", False)],
 )
 def test_a_line_of_dots_is_any_number_of_lines_even_none(printed: str, is_same: bool) -> None:
-    """Whether a command reports its progress depends on how fast the machine is."""
+    """Pages use such a line for progress messages, which a fast machine does not print at all."""
     assert is_shown("...\na...b\n...\n", printed) is is_same
 
 
@@ -219,6 +219,9 @@ def test_the_commands_of_a_page_are_run_or_it_says_that_they_are_not(page: Path)
     ],
 )
 def test_a_block_that_nothing_runs_is_found(text: str, is_found: bool) -> None:
+    """`is_found` means that the text has commands which no test runs, and no valid note beside
+    them.
+    """
     assert bool(list(silently_not_run(text, "page.md"))) is is_found
 
 

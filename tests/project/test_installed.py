@@ -135,7 +135,11 @@ def test_the_demo_server_serves_until_ctrl_c(extra, tmp_path_factory):
 @pytest.mark.long_except(PLAIN)
 @each_environment
 def test_a_module_imports_only_what_is_installed_with_it(extra, there):
-    """This covers what a command imports only for a rare option or input."""
+    """`IMPORTS` prints each module that fails to import, and then "done".
+
+    Only modules of the other extras may fail. This also covers what a command imports only for a
+    rare option or input.
+    """
     lacking = "|".join(OF_EXTRAS[each] for each in EXTRAS if each != extra)
 
     done = there(extra, "python", "-c", IMPORTS)
@@ -161,6 +165,9 @@ def test_the_extra_pytest_makes_a_test_of_a_scenario(there, tmp_path):
 
 
 def test_the_wheel_has_the_frozen_revisions(there, tmp_path):
+    """These cases come from an earlier release, so they run on a frozen copy of that release's
+    rules.
+    """
     unpack(DATA / "0434f99f" / "files.tgz", tmp_path)
 
     done = there(PLAIN, "malachi-model", "run", "one-record.toml", "target-defects/T05.toml")

@@ -41,6 +41,11 @@ JOINED = "cpu,cpuacct/cpu.cfs_quota_us", "cpu,cpuacct/cpu.cfs_period_us"
     ],
 )
 def test_a_cpu_quota_limits_the_cores_of_a_large_host(group, files, cores, tmp_path, monkeypatch):
+    """The host has 16 cores.
+
+    A cgroup allows its quota divided by its period, rounded up. Version 2 (`0::`) has both numbers
+    in `cpu.max`, and version 1 has a file for each.
+    """
     below = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
     for name, text in {"proc/self/cgroup": group, **below}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -52,6 +57,11 @@ def test_a_cpu_quota_limits_the_cores_of_a_large_host(group, files, cores, tmp_p
 
 
 def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
+    """The fake `proc_pid_rusage` reports 70 MiB.
+
+    Without that call, the peak from `getrusage` is used: 90 MiB.
+    """
+
     def proc_pid_rusage(pid, version, words):
         words[9] = 70 << 20  # ri_phys_footprint, after 16 bytes and seven other integers
         return 0 if (pid, version) == (os.getpid(), 0) else -1
@@ -73,6 +83,11 @@ def unsupported(*_):
 def test_without_fallocate_a_file_gets_its_room_and_keeps_its_words(
     fallocate, tmp_path, monkeypatch
 ):
+    """A `Block` is an array of 64-bit words.
+
+    Three of its four words move to a file, which then grows. Afterwards every write fails: asking
+    for the same size needs none, but one more word does. So the space is reserved by writing.
+    """
     monkeypatch.delattr(os, "posix_fallocate", raising=False)
     if fallocate:
         monkeypatch.setattr(os, "posix_fallocate", fallocate, raising=False)
@@ -91,6 +106,9 @@ def test_without_fallocate_a_file_gets_its_room_and_keeps_its_words(
 
 @pytest.mark.parametrize("platform", ["linux", "darwin"])
 def test_a_block_grows_without_huge_pages(platform, monkeypatch):
+    """The kernel rejects the made-up advice 9999, as one without huge pages rejects the real
+    one.
+    """
     monkeypatch.setattr(mmap, "MADV_HUGEPAGE", 9999, raising=False)
     if platform == "darwin":
         monkeypatch.setattr(memory, "sys", SimpleNamespace(platform=platform))
@@ -104,6 +122,11 @@ def test_a_block_grows_without_huge_pages(platform, monkeypatch):
 
 @pytest.mark.slow
 def test_a_processor_whose_features_are_unknown_gets_generic_code(tmp_path, monkeypatch):
+    """The search of 10 * 10 states switches to compiled code after five.
+
+    It must compile its kernels without a warning.
+    """
+
     def fails():
         raise RuntimeError("failed to get host cpu features.")
 
@@ -119,6 +142,10 @@ def test_a_processor_whose_features_are_unknown_gets_generic_code(tmp_path, monk
 
 @pytest.mark.slow
 def test_on_windows_one_line_says_what_to_use():
+    """Windows lacks `fork` and `resource`.
+
+    The rules and the pytest plugin still import, but the command refuses to run.
+    """
     program = (
         "import os, sys; del os.fork; sys.modules['resource'] = None\n"
         "import malachi_model.reference.frontend, malachi_model.spec.laws\n"

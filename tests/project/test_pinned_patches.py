@@ -41,6 +41,12 @@ def test_each_stored_patch_fits_the_rules_of_its_commit(tmp_path):
 
 @pytest.mark.slow
 def test_the_edit_is_just_the_patch_even_if_todays_role_is_rewritten(tmp_path):
+    """Today's store is replaced by one line.
+
+    The patch, written for commit b518dc47, adds a message `Hello`. While it is applied, the
+    recorded store is that commit's plus the new line, and only the edited store has `Hello`.
+    Afterwards both files are restored.
+    """
     copy = Checkout(tmp_path)
     (copy.root / STORE).write_text("LATER = 1\n", "utf-8")
     record = (copy.root / RECORD).read_bytes()
@@ -58,6 +64,11 @@ def test_the_edit_is_just_the_patch_even_if_todays_role_is_rewritten(tmp_path):
 
 
 def test_old_rules_get_what_was_added_since_and_keep_their_own_code():
+    """A patch turns `base` into `edited`.
+
+    The result gains what `today` added to `base`: `c`, `LIMIT`, `limit`, `g` and a module. It keeps
+    the patch's `f` and `mine`, and does not bring back `dropped`.
+    """
     base = "from a import b\nclass Tail:\n    end: int\ndef f(): return 1\ndef dropped(): ...\n"
     edited = "from a import b\nclass Tail:\n    end: int\n    mine: int = 0\ndef f(): return 2\n"
     today = (

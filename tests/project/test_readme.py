@@ -65,6 +65,7 @@ def test_the_rule_and_the_invariant_of_the_readme_are_the_real_ones() -> None:
 
 
 def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:
+    """`evidence` says how we know of a bug, and `hides` whether it can lose records."""
     reproduced = sum(each.evidence == "run" for each in BUGS.values())
     read = sum(each.evidence == "read" for each in BUGS.values())
     hiding = Counter(each.evidence for each in BUGS.values() if each.hides)
@@ -80,7 +81,12 @@ def test_the_readme_shows_whole_output() -> None:
 
 
 def test_the_check_in_the_readme_has_the_default_scopes_and_runs(golden, request) -> None:
-    """`--update-golden` rewrites the numbers. The test of the README's commands runs the check."""
+    """Rebuild the numbers in the README's `check` output from the defaults, without running a
+    check.
+
+    The page must come out unchanged; `--update-golden` rewrites it. The column of results is copied
+    from the page, as `test_docs.py` verifies it.
+    """
     scopes = Counter(check_table.row_protocol(each, PROTOCOLS) for each in scopes_named([]))
     plan = plan_line(PROTOCOLS, scopes.total(), sum(RUNS.values()))
     shown = re.search(r"(?m)^protocol  .*\n((?:.+\n)+)", README)
@@ -118,6 +124,9 @@ def test_the_manual_counts_bugs_protocol_bugs_and_repairs_as_they_are_listed() -
 
 
 def test_the_page_of_limits_has_every_assumption_and_marks_those_that_malachi_breaks() -> None:
+    """The last cell of a row must say "broken" exactly if a question of the checklist (`PARTS`)
+    does.
+    """
     page = (ROOT / "docs" / "reference" / "limits.md").read_text("utf-8")
     rows = dict(re.findall(r"(?m)^\| (A\d+) \|[^|]+\|([^|]*)\|$", page))
     broken = {it["of"] for part in PARTS for it in part["questions"] if it.get("is_broken")}
@@ -130,6 +139,12 @@ def test_the_page_of_limits_has_every_assumption_and_marks_those_that_malachi_br
 
 
 def test_the_manual_counts_the_bugs_that_lose_records() -> None:
+    """Pair each invariant with the bugs and counterexamples that violate it, and keep the
+    invariants about lost records.
+
+    In the file of counts, these names are among the words of the indented rows below each
+    invariant.
+    """
     recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
     violations = {
         (invariant, name) for invariant, rows in recorded for name in re.findall(r"[\w-]+", rows)

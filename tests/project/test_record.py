@@ -1,4 +1,8 @@
-"""`make record` writes each size where it belongs, and nothing while an invariant is broken."""
+"""`make record` writes each size where it belongs, and nothing while an invariant is broken.
+
+A *figure* is a number of states that a file records for one search. `with_states` returns the text
+of that file with another number in its place.
+"""
 
 from types import SimpleNamespace
 
@@ -18,6 +22,7 @@ def smallest():
 
 @pytest.mark.slow
 def test_each_figure_is_written_to_a_line_of_its_own():
+    """A marker number is written for each figure in turn, and no two may land in the same place."""
     texts = {each: (ROOT / each).read_text("utf-8") for each in record.RECORDS}
     every = list(figures())
 
@@ -42,6 +47,9 @@ def test_a_wrong_figure_is_recorded_again(file, smallest, tmp_path):
 
 @pytest.mark.slow
 def test_a_figure_whose_search_now_breaks_an_invariant_is_refused(smallest, tmp_path):
+    """The figure's model is replaced by one with the seeded defect D02, whose search finds a
+    violation.
+    """
     figure = smallest[record.FINDINGS_FILE]._replace(build=DEFECTS_BY_NAME["D02"].build)
 
     with pytest.raises(RefusedError, match=figure.name):

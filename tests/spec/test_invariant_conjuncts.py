@@ -1,5 +1,8 @@
 """Each conjunct of an invariant is broken alone by a case made by hand,
 so that none goes unnoticed.
+
+A `Case` has arguments for one invariant. Its field `broken` names the condition that they violate,
+and is empty if the invariant should hold.
 """
 
 from collections.abc import Iterable
@@ -41,7 +44,7 @@ EQUIVALENT: dict[tuple[str, str], str] = {
         "or after.journal is None",
     ): "no journal is neither the one that was held nor one that has grown",
 }
-"""What can be struck without any case that notices, and why there is none."""
+"""The conditions whose removal no case can notice, by invariant, each with the reason."""
 
 
 def title(case: Case) -> str:
@@ -62,24 +65,33 @@ def is_noticed(invariant: Invariant, cases: Iterable[Case]) -> bool:
 
 @pytest.mark.parametrize("case", CASES, ids=title)
 def test_violating_any_single_conjunct_violates_the_invariant(case: Case) -> None:
-    """[ROL-8, PRD-31, RNG-8, RFR-2, ROL-18, RDG-20, RFR-12, PLC-10, RFR-23] And holds beside it."""
+    """[ROL-8, PRD-31, RNG-8, RFR-2, ROL-18, RDG-20, RFR-12, PLC-10, RFR-23] An invariant is false
+    for each case that violates one of its conditions, and true for the other cases.
+    """
     assert case.holds(case.invariant) is not bool(case.broken)
 
 
 def test_removing_any_operand_of_an_invariant_fails_some_example() -> None:
-    """Of each `and` and `or` and of each chain of comparisons, but for what changes nothing."""
+    """`struck` yields copies of an invariant that each lack one part of an `and`, an `or` or a
+    chained comparison.
+
+    Some case must expose each copy, except those in `EQUIVALENT`, which mean the same as the
+    original.
+    """
     unnoticed = {
         (name, what)
         for name, invariant in invariants().items()
-        for what, less in struck(invariant)
-        if not is_noticed(less, BY_INVARIANT[name])
+        for what, weakened in struck(invariant)
+        if not is_noticed(weakened, BY_INVARIANT[name])
     }
 
     assert unnoticed == set(EQUIVALENT)
 
 
 def test_an_invariant_is_violated_only_where_its_precondition_holds() -> None:
-    """Of every case that breaks it, its precondition is met."""
+    """`premises` maps an invariant's name to its precondition, which every violating case must
+    meet.
+    """
     known = premises()
 
     silent = [

@@ -1,4 +1,9 @@
-"""Every invariant can fail: some seeded defect violates it."""
+"""Every invariant can fail: some seeded defect violates it.
+
+A *defect* is a bug that we put into the rules on purpose. The unnumbered ones, also called mutants,
+exist only to test one invariant. A *finding* is a known counterexample of the unchanged rules. A
+scope is *counted* if the project records how often each invariant applies in it.
+"""
 
 import re
 
@@ -55,7 +60,10 @@ def test_each_unnumbered_defect_is_caught_by_its_invariant(change: Defect) -> No
 
 
 def test_every_defect_is_recorded_in_a_variant_of_a_counted_scope() -> None:
-    """`bench.detection.defects_in_raft` searches each in the counted variant of that scope."""
+    """Scopes with one base name, such as `roll` and `roll-raft`, are variants of each other.
+
+    `bench.detection.defects_in_raft` needs a counted variant of each defect's scope.
+    """
     bases = {parse_name(scope.name).base for scope in COUNTED}
     default = {each.name for each in SCOPES if parse_name(each.name).base in bases}
 
@@ -85,6 +93,9 @@ def test_every_invariant_of_the_counted_scopes_has_a_defect_or_a_mutant() -> Non
 @pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
 def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
+    """The search violates the recorded invariant in the recorded number of steps, and its run
+    replays as a case.
+    """
     report = report_of(finding.name)
 
     assert report.trace is not None
@@ -119,6 +130,9 @@ def test_a_finding_is_found_by_its_name_and_by_its_title() -> None:
 def test_each_invariant_cites_a_rule_that_is_written_and_the_property_it_keeps(
     chapter: object,
 ) -> None:
+    """The pattern finds docstrings that begin with a rule's id in brackets, and name a property in
+    parentheses.
+    """
     cited = re.findall(r'"""\[([A-Z]+-\d+)\] [^"]*?\(([SP]\d+[^)]*)\)', _source(chapter))
 
     assert cited

@@ -24,6 +24,11 @@ class Clumsy(int):
 @pytest.mark.parametrize("key", [int, str, Clumsy])
 @pytest.mark.parametrize("seed", range(3))
 def test_persistent_map_matches_a_dict_under_random_changes(key, seed):
+    """The same random deletes, updates and sets are applied to a map and a dict.
+
+    Every hundredth version is kept, and must be intact at the end. It must also equal a map built
+    in reverse order, and iterate in the same order unless hashes collide.
+    """
     draw = random.Random(f"{key} {seed}")
     made, expected, earlier = PersistentMap(), {}, []
     for turn in range(1_500):

@@ -1,4 +1,8 @@
-"""Each decision in `spec/statements.toml` rests on things that exist."""
+"""Each decision in `spec/statements.toml` rests on things that exist.
+
+An audit compared the statements in Malachi's source with our specification. The file lists those
+that did not match, each with the audit's mark and with what we decided.
+"""
 
 import re
 from collections import Counter
@@ -62,6 +66,11 @@ def test_every_statement_that_the_audit_marked_is_listed_once():
 
 @pytest.mark.parametrize("statement", STATEMENTS, ids=lambda each: str(each["number"]))
 def test_each_decision_on_a_statement_cites_existing_rules_and_tests(statement):
+    """An entry has all fields in `WORDS`, and otherwise only lists of names, which `EXISTS` looks
+    up.
+
+    It must cite rules, tests, and whatever its kind of decision `NEEDS`.
+    """
     assert statement.keys() - EXISTS.keys() == WORDS
     assert statement["function"] in FUNCTIONS
     assert all(statement[key] for key in (*WORDS, "rules", "tests", NEEDS[statement["decision"]]))

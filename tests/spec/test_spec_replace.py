@@ -50,6 +50,9 @@ class _Loose:
 
 
 def test_every_value_of_the_specification_is_replaced_as_by_the_library():
+    """Each dataclass is filled with random values five times, and about half of its fields are
+    replaced.
+    """
     random = Random(1)
     modules = (frontend, store, commands, replies, truth, vocabulary)
     classes = [each for one in modules for each in vars(one).values() if isinstance(each, type)]

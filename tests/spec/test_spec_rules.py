@@ -1,4 +1,8 @@
-"""The numbered rules of the specification: their form, their citations and their coverage."""
+"""The numbered rules of the specification: their form, their citations and their coverage.
+
+`clauses()` returns these rules. A function, command, refusal or property is *covered* if some rule
+lists it in its last line, as in "Functions: read, open. Replies: eof."
+"""
 
 import ast
 import re
@@ -24,7 +28,7 @@ from malachi_model.spec.clauses import (
 from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.replies import Refusal
 
-HOUSE = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[2]
 PREFIXES = {
     "ranges": "RNG",
     "placing": "PLC",
@@ -55,7 +59,7 @@ NEIGHBOURS = frozenset(
         "whole_copies",
     )
 )
-"""Those of stores and coordinators."""
+"""The functions of stores and coordinators; `FUNCTIONS` has those of the frontend."""
 PROPERTIES = {f"S{number}" for number in range(1, 39)} | {f"P{number}" for number in range(1, 11)}
 
 
@@ -68,10 +72,10 @@ def refusal_names(kind: type[Refusal] = Refusal) -> Iterator[str]:
 
 def cited_in(folder: str) -> Iterator[tuple[str, Path]]:
     """Yield each rule id that a file under the folder cites, with the path of that file."""
-    for path in sorted((HOUSE / folder).rglob("*")):
+    for path in sorted((ROOT / folder).rglob("*")):
         if path.suffix in {".py", ".json", ".md", ".toml", ".html"}:
             for citation in CITATION.findall(path.read_text(encoding="utf-8")):
-                yield citation, path.relative_to(HOUSE)
+                yield citation, path.relative_to(ROOT)
 
 
 def test_every_chapter_numbers_its_own_rules_without_a_gap() -> None:
@@ -121,9 +125,12 @@ def test_every_rule_that_is_cited_is_written(folder: str) -> None:
 
 
 def test_a_function_cites_rules_that_speak_of_it() -> None:
+    """If a function's docstring cites a rule, that rule must list it among its functions or
+    commands.
+    """
     foreign = [
         f"{rule_id} at {function.name} in {path.name}"
-        for path in sorted((HOUSE / "reference").glob("*.py"))
+        for path in sorted((ROOT / "reference").glob("*.py"))
         for function in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(function, ast.FunctionDef) and function.name in FUNCTIONS | NEIGHBOURS
         for rule_id in CITATION.findall(ast.get_docstring(function) or "")
@@ -167,6 +174,7 @@ def test_every_property_is_covered() -> None:
 
 
 def test_every_property_is_told_once() -> None:
+    """The page of properties has exactly one table row for each."""
     told = re.findall(r"^\| ([SP]\d+) \| .+\. \|$", page("properties"), re.MULTILINE)
 
     assert sorted(told) == sorted(PROPERTIES)

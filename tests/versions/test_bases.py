@@ -60,6 +60,10 @@ def edited():
 
 
 def test_a_copy_outside_git_names_the_edits_of_a_pull_request(root, tmp_path, monkeypatch):
+    """As in GitHub's action, the program runs from a copy without `.git`.
+
+    It finds the base branch through the checkout in the current folder.
+    """
     commit_edit(root)
     git(root, "update-ref", "refs/remotes/origin/trunk", "trunk")
     monkeypatch.setenv("GITHUB_BASE_REF", "trunk")
@@ -70,6 +74,10 @@ def test_a_copy_outside_git_names_the_edits_of_a_pull_request(root, tmp_path, mo
 
 
 def test_what_the_upstream_branch_has_changed_since_is_no_edit(root):
+    """Our branch edits `first`, and its upstream `trunk` then edits `second`.
+
+    Only `first` is our edit.
+    """
     commit_edit(root)
     git(root, "branch", "-qu", "trunk")
     git(root, "checkout", "-q", "trunk")
@@ -96,6 +104,11 @@ def test_a_file_that_is_not_yet_added_is_an_edit(root):
 
 
 def test_the_rules_are_compared_with_their_record_whatever_git_has(root, monkeypatch):
+    """Files in `reference/` are compared with the recorded rules, and others with the last commit.
+
+    The stub gives (recorded, current) texts. So `uncommitted.py` is not named, nor is `typo.py`,
+    which does not parse.
+    """
     (root / "reference/uncommitted.py").write_text(TEXT)
     (root / RULES).write_text(TEXT.replace("2", "0"))
     texts = {"store.py": (TEXT, TEXT.replace("1", "0")), "typo.py": (TEXT, "def (")}

@@ -58,10 +58,18 @@ def test_equivalent_functions_do_not_differ(before, after, arguments):
     ids=["limit", "length", "error", "endless", "callback", "changed argument"],
 )
 def test_a_difference_that_no_real_call_shows_is_found(before, after, arguments, outcome):
+    """Both bodies agree on `arguments`, and differ only on variations of them.
+
+    `outcome` is how the report describes what the edited body does there.
+    """
     assert difference(before, after, *arguments).after[0].startswith(outcome)
 
 
 def test_the_input_is_shrunk_to_what_matters():
+    """Two elements are enough to tell the largest from the last.
+
+    The unused `y` is shown as "...".
+    """
     found = difference("return max(x)", "return x[-1]", (1, 2, 3, 4, 5), (7, 8))
 
     assert (found.arguments["x"].count(","), found.arguments["y"]) == (1, "...")
@@ -79,6 +87,9 @@ def test_the_input_is_shrunk_to_what_matters():
     ids=["new parameter", "new limit", "swapped parameters", "new meaning"],
 )
 def test_a_function_with_a_new_contract_is_compared_through_its_caller(helper, call, differs):
+    """The helper's parameters or meaning change, so only the results of its caller `rule` can be
+    compared.
+    """
     before = "def helper(a, b): return a - b\ndef rule(x): return helper(x, 1)"
 
     result = compared(before, f"def helper{helper}\ndef rule(x): return {call}", (3,))
@@ -90,6 +101,9 @@ def test_a_function_with_a_new_contract_is_compared_through_its_caller(helper, c
 
 
 def test_a_function_that_nothing_comparable_calls_is_named_as_untested():
+    """The new parameter rules out a direct comparison, and the function has no caller to
+    compare.
+    """
     result = compared("def rule(x): return x", "def rule(x, y=0): return x + y", (3,))
 
     assert (result.compared, names(result.untested)) == ([], ["rule"])

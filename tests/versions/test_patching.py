@@ -40,6 +40,11 @@ def position(key):
 @pytest.mark.parametrize("cached", [lambda same: same, Memoized, IdentityCached])
 @pytest.mark.parametrize("patch", [as_other_code, as_a_mutant, as_the_code_before_an_edit])
 def test_patched_and_unpatched_calls_give_their_own_results_in_any_order(patch, cached):
+    """Each `patch` is one of the checker's ways to replace code, and makes the hash `phash2` return
+    -1.
+
+    No cache may carry a result into the patch or out of it.
+    """
     call, right = cached(position), position(b"key")
 
     for order in product([False, True], repeat=2):
@@ -50,6 +55,11 @@ def test_patched_and_unpatched_calls_give_their_own_results_in_any_order(patch, 
 
 @pytest.mark.slow
 def test_a_model_that_was_searched_before_runs_the_patched_rule():
+    """The first search fills the model's caches.
+
+    The second must still call the spy that replaces the code of `store.append`. The spy runs with
+    the store's globals, so it gets its list and a copy of the real function as keyword defaults.
+    """
     model, appended = scope_named("client-roll").build(), []
     append = store.append
     real = type(append)(append.__code__, vars(store), argdefs=append.__defaults__)
@@ -66,6 +76,7 @@ def test_a_model_that_was_searched_before_runs_the_patched_rule():
 
 
 def test_a_patch_that_cannot_be_applied_undoes_the_earlier_ones():
+    """The second patch fails because a string is no code object."""
     patches = [Patch(hashing, "ADDED", 1), Patch(position, "__code__", "no code")]
 
     with pytest.raises(TypeError), patched(patches):
@@ -75,6 +86,10 @@ def test_a_patch_that_cannot_be_applied_undoes_the_earlier_ones():
 
 
 def test_the_registry_keeps_no_cache_alive():
+    """Every `Memoized` registers itself, so that a patch can clear it.
+
+    It must still be freed when unused.
+    """
     registered = weakref.ref(Memoized(position))
 
     assert registered() is None

@@ -47,6 +47,10 @@ def test_a_rule_that_forgets_to_return_false_is_named(copy):
 
 
 def test_an_expiry_that_drops_all_segments_past_the_hundredth_is_not_proved(copy):
+    """The proof uses only short lists, on which this edit changes nothing.
+
+    It must notice the constant 100, and refuse to pass.
+    """
     arguments = "last.seal.end, kept,", "last.seal.end, kept[:100],"
     with replaced(copy, "reference/target/topics.py", *arguments):
         done = copy.run("prove", "--protocol=target", "--edited", "--assume-uniform", "--runs=0")
@@ -56,6 +60,9 @@ def test_an_expiry_that_drops_all_segments_past_the_hundredth_is_not_proved(copy
 
 
 def test_an_obligation_takes_the_paths_and_calls_the_rules_that_were_recorded():
+    """One step of the proof is run again, and compared with the stored record of the last whole
+    proof.
+    """
     name, record = "a store gets Fence", json.loads(last_proof.PATH.read_bytes())
 
     (result,) = prove_until_refuted([name], ProofSetup(), None, 1)
@@ -66,6 +73,7 @@ def test_an_obligation_takes_the_paths_and_calls_the_rules_that_were_recorded():
 
 @pytest.mark.parametrize("name", ["client-restarted", "target-blank"])
 def test_a_scope_has_its_recorded_size_whichever_class_the_maps_have(name):
+    """`Map` comes from `immutables` where that is installed, and is our own class elsewhere."""
     scope = scope_named(name)
 
     report = search(scope.build())

@@ -106,6 +106,9 @@ def write_zip_record():
 
 @pytest.mark.usefixtures("folder")
 def test_the_record_of_an_earlier_release_is_read_and_then_migrated():
+    """Recording the same rules again replaces the old zip file, and keeps both versions that it
+    held.
+    """
     write_zip_record()
     assert (recorded_sources(), sources_before_last_edit()) == (OURS, BASE)
 
@@ -117,6 +120,10 @@ def test_the_record_of_an_earlier_release_is_read_and_then_migrated():
 
 @pytest.mark.usefixtures("folder")
 def test_a_record_whose_compressed_data_is_damaged_is_refused_and_replaced():
+    """In a zip file, the compressed data begins right after the entry's name.
+
+    That byte is overwritten.
+    """
     write_zip_record()
     content = bytearray(recorded_rules.ZIP_PATH.read_bytes())
     content[content.index(b"store.py") + len("store.py")] = 0xFF  # no such kind of block

@@ -1,4 +1,10 @@
-"""The two copies of an edit, and the probes in its edited parts."""
+"""The two copies of an edit, and the probes in its edited parts.
+
+A `RuleEdit` loads the rules twice: `recorded` from before the edit, and `current` from after it.
+*Probes* note which edited lines ran, and which way each condition went. They add up over all calls,
+and the edit is *exercised* once nothing is missing. `declarations()` lists the constants and
+defaults whose values differ.
+"""
 
 from types import SimpleNamespace
 
@@ -82,6 +88,7 @@ def test_each_kind_of_condition_is_probed(body):
     ],
 )
 def test_new_code_that_never_ran_is_not_exercised_however_it_is_spelt(statement):
+    """Each new statement does nothing for n = 1, and adds to `sends` for n = 9."""
     before = "def rule(n):\n    sends = []\n    return sends\n"
     edit = toy_edit(before, before.replace("    return", f"    {statement}\n    return"))
 
@@ -107,6 +114,9 @@ def test_new_code_that_never_ran_is_not_exercised_however_it_is_spelt(statement)
     ],
 )
 def test_unedited_code_has_to_run_if_the_edit_decides_when_it_runs(body, old, new):
+    """The inputs 0 and 1 evaluate the edited expression, but only 9 reaches the outcome that it
+    guards.
+    """
     before = f"def rule(n):\n    {body}\n"
     edit = toy_edit(before, before.replace(old, new))
 
@@ -115,6 +125,10 @@ def test_unedited_code_has_to_run_if_the_edit_decides_when_it_runs(body, old, ne
 
 
 def test_no_run_has_to_take_the_other_side_of_an_expression_than_the_edited_one():
+    """The input 0 takes only the unedited `else`, which is not enough.
+
+    The input 1 alone is enough.
+    """
     before = "def rule(n):\n    return n + 1 if n else 0\n"
     edit = toy_edit(before, before.replace("n + 1", "1 + n"))
 
@@ -140,6 +154,9 @@ def test_an_edit_outside_all_functions_is_found(before, after):
 
 
 def test_no_run_has_to_reach_an_unedited_branch_or_a_raise():
+    """The input 1 reaches the edited `return`, but neither the old guard's body nor the new
+    `raise`.
+    """
     after = GUARDED.replace(
         "    return n", "    if n < 0:\n        raise ValueError\n    return +n"
     )
@@ -156,6 +173,11 @@ def test_comments_and_types_are_no_edit():
     [("LIMIT = 1", "LIMIT = 2"), ("from math import e as LIMIT", "from math import pi as LIMIT")],
 )
 def test_an_edited_constant_or_import_shows_in_its_users(before, after):
+    """The text of `rule` is unchanged, but it reads `LIMIT`.
+
+    So it counts as affected, its two copies return different values, and the edit names the rule
+    that its docstring cites.
+    """
     user = "\ndef rule(n):\n    '''[TGT-3]'''\n    return LIMIT\n"
     edit = toy_edit(before + user, after + user)
 
@@ -211,6 +233,11 @@ def test_the_same_value_in_other_words_is_no_difference(before, after):
 
 @pytest.mark.slow
 def test_each_copy_runs_its_own_property_on_the_shared_class():
+    """The edit lowers the property `Segment.majority` from 2 of 3 to 1 of 3.
+
+    One of three disks has reported the end 0, so only the edited copy sees agreement, although all
+    get the same object.
+    """
     sources = current_sources()
     values = sources["target/values.py"].replace(b"// 2 + 1", b"// 2")
     edit = RuleEdit(sources, {**sources, "target/values.py": values})

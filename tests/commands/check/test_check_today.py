@@ -1,4 +1,9 @@
-"""The row of today's Malachi in `check`: what it runs, what it tolerates, and what it catches."""
+"""The row of today's Malachi in `check`: what it runs, what it tolerates, and what it catches.
+
+In a script, f1 is a frontend, b1 a broker, t the topic, r0 its first range, and a0 a record. Each
+operation has a number. It either finishes "at once", or advances by one message at each "N: goes
+on".
+"""
 
 import json
 
@@ -31,6 +36,10 @@ def test_a_run_with_many_nodes_can_be_replayed_by_its_name():
 
 
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():
+    """Random runs tolerate the violations of known bugs.
+
+    Malachi has fixed the first three bugs here, and still has the other two.
+    """
     documented, today = ({*dict(each.sampler().tolerance.bugs)} for each in (DOCUMENTED, TODAY))
 
     assert {"dead-replica", "moved-head", "older-read"} <= documented - today
@@ -53,6 +62,10 @@ def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, co
 
 
 def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
+    """A roll overtakes a produce, and the topic is sealed before the produce can try again.
+
+    The run must reach today's rule `plan_at_the_leader`, and violate no invariant.
+    """
     steps = ("1: f1 produces a0", "2: f1 rolls at once", *["1: goes on"] * 2, "3: f1 seals t")
     script = Script(callers="today", messages="apart", steps=(*steps, "1: goes on"))
 
@@ -64,6 +77,11 @@ def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
 
 @pytest.mark.parametrize(("start", "waits"), [("f2 refreshes", False), ("f2 restarts", True)])
 def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, waits):
+    """Frontend f2 learns where r0 ends.
+
+    It then refreshes or restarts while the primary does not answer. Only the restart forgets the
+    end, so only then does the consumer wait and get no cursor.
+    """
     steps = (
         "1: f1 produces a0 at once",
         "2: f2 refreshes at once",
@@ -86,6 +104,11 @@ def sending_only_the_seal(send_failover, heal, front, plan, tell):
 
 
 def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apart():
+    """After the seal, a failover must move a replica that holds the records to the front of the
+    replica set.
+
+    The real rules do so when b1 stops. Rules that send only the seal violate the invariant.
+    """
     steps = ("1: f1 produces a0 at once", "2: b1 stops", "3: f2 fails over at once")
     script = Script(callers="today", frontends=3, brokers=3, replicas=3, steps=steps)
     rules = TODAY.sampler().rules

@@ -1,4 +1,9 @@
-"""`check` passes only what it was asked for and has tried, and all its reports tell one run."""
+"""`check` passes only what it was asked for and has tried, and all its reports tell one run.
+
+A *scope* is a small cluster to search, and its `findings` are the known bugs that it tolerates.
+With the edit `NO_SPLITS`, every split is refused. That violates the invariant which
+`WITHOUT_REFUSALS` switches off, so the two together give a *skipped violation*.
+"""
 
 import json
 import re
@@ -78,6 +83,11 @@ def edited(copy, name, old, new):
     ids=["with a repair", "a single run"],
 )
 def test_a_scope_that_lists_findings_tolerates_no_other_bug(script, options, tmp_path, capsys):
+    """In both scripts, all records expire and the frontend restarts, which triggers one known bug.
+
+    The JSON names it under `holes`. The scope passes if it lists that bug, or has no list at all.
+    """
+
     def check(findings):
         path = tmp_path / f"{len(findings)}.toml"
         path.write_text(f"[mine]\n{findings}\n[mine.world.script]{script}")
@@ -110,6 +120,9 @@ def test_only_a_listed_bug_excuses_the_invariant_of_a_rule(findings, code, tmp_p
 
 
 def test_a_single_run_checks_the_other_invariants_after_a_skipped_violation(copy):
+    """The run goes on after the refused split, and its roll reveals a second edit: a seal that is
+    too long.
+    """
     long_seal = "reference/rolling.py", "Offset(start + final)", "Offset(start + final + 1)"
     scope = f"run:frontends=1,steps={SPLIT}; {ROLL}"
 
@@ -122,6 +135,7 @@ def test_a_single_run_checks_the_other_invariants_after_a_skipped_violation(copy
 
 
 def test_a_step_that_cannot_happen_is_refused_also_after_a_skipped_violation(copy):
+    """The last step delivers a message of operation 1, which has already finished."""
     scope = f"run:frontends=1,steps={SPLIT}; {ROLL}; 1: goes on with message 9"
 
     with edited(copy, *NO_SPLITS):
@@ -143,6 +157,10 @@ def test_a_file_s_impossible_step_is_refused_also_after_a_skipped_violation(copy
 
 
 def test_a_file_s_faults_can_happen_after_a_skipped_violation(copy, tmp_path):
+    """The batch is lost only after the refused split.
+
+    `check` must get that far, or it would reject the fault as impossible.
+    """
     path = tmp_path / "mine.toml"
     path.write_text("""
         [mine.world]
@@ -161,6 +179,10 @@ def test_a_file_s_faults_can_happen_after_a_skipped_violation(copy, tmp_path):
 
 
 def test_every_report_numbers_the_steps_of_the_target_alike(copy, tmp_path, monkeypatch):
+    """The edit makes a store acknowledge without a majority.
+
+    One `Append` of the counterexample must have the same step number in all four reports.
+    """
     scope, page, junit = (tmp_path / name for name in ("mine.toml", "page.md", "junit.xml"))
     scope.write_text('[mine.network]\nrequests = ["p1 asks f1 to produce a"]\n')
     monkeypatch.setitem(copy.variables, "GITHUB_ACTIONS", "true")
@@ -183,6 +205,7 @@ def test_the_page_for_ci_shows_the_shrunk_run_of_the_terminal(tmp_path, capsys):
 
 
 def test_an_interrupt_just_before_the_self_test_is_no_pass(monkeypatch, capsys):
+    """Ctrl-C arrives in `conclude_edit`, before `check` tests itself on deliberate bugs."""
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named("target-blank")])
     monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 1)
     monkeypatch.setattr(
@@ -194,6 +217,7 @@ def test_an_interrupt_just_before_the_self_test_is_no_pass(monkeypatch, capsys):
 
 
 def test_recording_a_scope_that_has_no_place_in_the_record_is_no_pass(copy):
+    """Only listed scopes have a recorded size, and `:faults=0` makes an unlisted variant."""
     done = copy.run("check", "client-roll:faults=0", "--record")
 
     assert done.returncode == Exit.UNDETERMINED

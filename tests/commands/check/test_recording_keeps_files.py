@@ -23,6 +23,10 @@ def copy(tmp_path_factory):
 
 
 def test_two_commands_that_record_at_once_keep_each_others_sizes(copy):
+    """Six scopes get a wrong size, and two concurrent commands record three each.
+
+    The file is right again only if neither overwrites the other's work.
+    """
     names = [f"client-{name}" for name in ("roll", "retry", "stale", "late", "age", "journal")]
     right = (copy.root / SCOPES).read_text("utf-8")
     outdated, count = re.subn(rf"(\[(?:{'|'.join(names)})\]\nsize = ).*", r"\1[1, 1, 1]", right)
